@@ -13,7 +13,6 @@ use crate::format::page::dirty::DirtyPages;
 use crate::format::page::{NAME_BYTES, PageId};
 use crate::holds::bucket::buyers::BuyerEntry;
 use crate::holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
-use crate::holds::item::ItemKey;
 use crate::holds::item::recovery_pause::PausedItems;
 use crate::holds::key::hashes::SlotHasher;
 use crate::holds::spread_changes::SpreadChanges;
@@ -24,7 +23,7 @@ use crate::shop::order::references::ReferenceIndex;
 use crate::shop::order::unshipped::ShippingIndex;
 use crate::shop::shelf::claims::ClaimIndex;
 use crate::shop::waiting::WaitLists;
-use crate::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
+use crate::{BucketRef, EntryBudget, ItemRef, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
 #[derive(Debug)]
 pub(super) struct LedgerContext {
@@ -53,15 +52,15 @@ pub(super) struct LedgerContext {
     /// Buckets with unacknowledged transfers.
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
-    pub(super) items_with_duties: BTreeSet<ItemKey>,
+    pub(super) items_with_duties: BTreeSet<ItemRef>,
     pub(super) paused_items: PausedItems,
     /// Items by the moment at which their sale opens or closes next.
-    pub(super) window_events: BTreeSet<(u64, ItemKey)>,
+    pub(super) window_events: BTreeSet<(u64, ItemRef)>,
     pub(super) waiting: WaitLists,
     /// Buckets that this entry has changed.
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
-    pub(super) touched_items: Vec<ItemKey>,
+    pub(super) touched_items: Vec<ItemRef>,
     /// Whether the ledger follows [`crate::Rule::SalesAreRetainedAlone`], for the buckets.
     pub(super) retains_sales_alone: bool,
     /// Whether an emptied slot gives up its own watermark in this entry

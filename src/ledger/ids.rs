@@ -151,6 +151,15 @@ pub struct BucketRef {
     pub bucket: BucketId,
 }
 
+#[doc(hidden)]
+impl BucketRef {
+    /// Returns the bucket's item.
+    #[inline]
+    pub fn item_ref(self) -> ItemRef {
+        ItemRef { home: self.home, item: self.item }
+    }
+}
+
 /// Identifies an item across the cluster.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

@@ -34,7 +34,7 @@ impl Handler for AcceptStock {
 
     fn check(accept: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let bucket = ledger.live_bucket(accept.to)?;
-        ledger.check_counted((accept.to.home, accept.to.item))?;
+        ledger.check_counted(accept.to.item_ref())?;
         let is_own = accept.from == accept.to.bucket;
         refuse_transfer_if(is_own, "a bucket does not accept from itself")?;
         match bucket.stock.check_accept(accept.from, accept.all_sent())? {
@@ -50,7 +50,7 @@ impl Handler for AcceptStock {
             return Answer::Refused(Refusal::NotOwner);
         };
         new.floor = ledger.pay_floor_debt(accept.to, region, new.floor);
-        let key = (accept.to.home, accept.to.item);
+        let key = accept.to.item_ref();
         if ledger.items.get(&key).is_some_and(StoredItem::is_collapsed) {
             new.floor = 0;
             ledger.outdate_counts(key);

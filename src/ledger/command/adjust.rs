@@ -85,8 +85,8 @@ impl Change {
 }
 
 pub(crate) enum AdjustPlan {
-    Total(ItemKey, TotalDelta, Demand),
-    Protected(ItemKey, TotalDelta, ProtectedUnits),
+    Total(ItemRef, TotalDelta, Demand),
+    Protected(ItemRef, TotalDelta, ProtectedUnits),
     Shelf(ShelfChange),
     Claim,
     Move(SendStock, SendPlan),
@@ -207,7 +207,7 @@ impl Ledger {
 
     pub(super) fn check_total_change(
         &self,
-        (key, item): (ItemKey, &StoredItem),
+        (key, item): (ItemRef, &StoredItem),
         home: &HomeRecord,
         change: Change,
     ) -> Checked<(TotalDelta, Demand)> {
@@ -250,7 +250,7 @@ impl Ledger {
         adjust: &Adjust,
         plan: AdjustPlan,
         cause: MovementKind,
-    ) -> Option<(ItemKey, StockEffect)> {
+    ) -> Option<(ItemRef, StockEffect)> {
         match plan {
             AdjustPlan::Total(key, delta, _) => {
                 if (delta.raise, delta.lower) != (0, 0)
@@ -292,7 +292,7 @@ impl Ledger {
     /// Changes the total and stores the receipt.
     pub(super) fn change_total(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         adjust: &Adjust,
         delta: TotalDelta,
     ) -> Answer {
@@ -302,7 +302,7 @@ impl Ledger {
 
     fn adjust_total(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         adjust: &Adjust,
         delta: TotalDelta,
         cause: MovementKind,
@@ -318,7 +318,7 @@ impl Ledger {
 
     fn conclude_adjustment(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         adjust: &Adjust,
         effect: StockEffect,
     ) -> Answer {
@@ -357,7 +357,7 @@ fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> 
 /// Resolves a change of a tracked item's wanted total. Holds never stand in its way.
 fn shelf_change(
     change: Change,
-    (key, item): (ItemKey, &StoredItem),
+    (key, item): (ItemRef, &StoredItem),
     bucket: &Bucket,
 ) -> Checked<ShelfChange> {
     let (field, wanted) = match change {

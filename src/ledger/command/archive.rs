@@ -33,9 +33,8 @@ impl Archive {
     /// Iterates over the numbers of records that its rows and items have due at `now`.
     pub fn due_records(&self, ledger: &Ledger, now: UnixMs) -> impl Iterator<Item = usize> {
         let sales = self.sales.iter().filter_map(move |at| Some(ledger.due_row(*at, now)?.len()));
-        let of_item = move |it: &ItemRef| {
-            ledger.due_adjustments((it.home, it.item), now).take(ARCHIVED_RECORDS_MAX).count()
-        };
+        let of_item =
+            move |it: &ItemRef| ledger.due_adjustments(*it, now).take(ARCHIVED_RECORDS_MAX).count();
         sales.chain(self.adjusted.iter().map(of_item).filter(|records| *records > 0))
     }
 }
@@ -62,7 +61,7 @@ impl Handler for Archive {
         let mut draft = VolumeDraft::new();
         archive.sales.iter().try_for_each(|first| ledger.archive_row(*first, &mut draft));
         let mut items = archive.adjusted.iter();
-        items.try_for_each(|it| ledger.archive_adjustments((it.home, it.item), &mut draft));
+        items.try_for_each(|it| ledger.archive_adjustments(*it, &mut draft));
         ledger.finish_volume(draft);
         Answer::Noted
     }

@@ -113,8 +113,8 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
         match decided {
             Ok((receipt, ChangeVerdict::Acts(plan))) => ledger.change_order(change, *plan, receipt),
             Ok((receipt, ChangeVerdict::Ends(why))) => {
-                if let Some(book) = ledger.buckets.get_mut(&at.0) {
-                    book.update(at.1, at.2, None, &mut ledger.context, |it| {
+                if let Some(book) = ledger.buckets.get_mut(&at.bucket) {
+                    book.update(at.slot, at.sequence, None, &mut ledger.context, |it| {
                         it.remember_change(receipt)
                     });
                 }

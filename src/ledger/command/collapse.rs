@@ -9,7 +9,7 @@ pub struct Collapse {
 }
 
 impl Handler for Collapse {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(collapse: &Self) -> Destination<'_> {
         Destination::Home(collapse.name.borrowed())
@@ -19,7 +19,7 @@ impl Handler for Collapse {
         Scope::Item(collapse.name.borrowed())
     }
 
-    fn check(collapse: &Self, ledger: &Ledger) -> Checked<ItemKey> {
+    fn check(collapse: &Self, ledger: &Ledger) -> Checked<ItemRef> {
         let (key, item) = ledger.item_at_home(&collapse.name)?;
         if item.is_whole() {
             return ledger.item_unchanged(key);
@@ -27,7 +27,7 @@ impl Handler for Collapse {
         item.record.home.iter().try_for_each(|home| ledger.check_idle(home)).map(|()| key)
     }
 
-    fn apply(_: &Self, key: ItemKey, ledger: &mut Ledger) -> Answer {
+    fn apply(_: &Self, key: ItemRef, ledger: &mut Ledger) -> Answer {
         if let Some(item) = ledger.touch_item(key) {
             item.revise_copies();
             item.record.has_moved_quotas = false;

@@ -50,9 +50,9 @@ impl Handler for Configure {
         {
             return refuse(Refusal::NotOwner);
         }
-        let key: ItemKey = (home, item);
+        let key = ItemRef { home, item };
         let Some(known) = ledger.items.get(&key) else {
-            let later = ledger.names.get(&configure.name).is_some_and(|bound| bound.1 > item);
+            let later = ledger.names.get(&configure.name).is_some_and(|bound| bound.item > item);
             return if later { answer_now(Answer::Copy(CopyState::Erased)) } else { Ok(()) };
         };
         let record = &known.record;
@@ -70,7 +70,7 @@ impl Handler for Configure {
     }
 
     fn apply(configure: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let key: ItemKey = (configure.item.home, configure.item.item);
+        let key = configure.item;
         if ledger.touch_item(key).is_none() {
             let record = ItemRecord::new(&configure.name, &configure.definition, 0, ledger.now());
             ledger.add_item(key, record);
@@ -93,7 +93,7 @@ impl Handler for Configure {
 }
 
 impl Ledger {
-    fn copy_state(&self, key: ItemKey, item: &StoredItem) -> CopyState {
+    fn copy_state(&self, key: ItemRef, item: &StoredItem) -> CopyState {
         if item.record.retired {
             return CopyState::Erased;
         }

@@ -34,16 +34,16 @@ pub enum CopyState {
 }
 
 impl Handler for CopyAnswered {
-    type Plan = (ItemKey, usize);
+    type Plan = (ItemRef, usize);
 
     fn destination(answered: &Self) -> Destination<'_> {
         Destination::Item(answered.item)
     }
 
     fn check(answered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        let key: ItemKey = (answered.item.home, answered.item.item);
+        let key = answered.item;
         if ledger.homes().rule.is_implied() {
-            ledger.check_shard(key.0)?;
+            ledger.check_shard(key.home)?;
         }
         let noted = || answer_now(Answer::Noted);
         let Some(item) = ledger.items.get(&key) else { return noted() };

@@ -117,7 +117,7 @@ impl Handler for Count {
 }
 
 impl Ledger {
-    fn revise_without_event(&mut self, key: ItemKey) {
+    fn revise_without_event(&mut self, key: ItemRef) {
         let Some(item) = self.touch_item(key) else { return };
         item.revise();
         if let Some(events) = &mut self.context.events {
@@ -160,7 +160,7 @@ impl Count {
 impl ShelfReport {
     fn change_of(
         self,
-        item: ItemKey,
+        item: ItemRef,
         bucket: &Bucket,
         shipped_elsewhere: u64,
     ) -> Checked<ShelfChange> {

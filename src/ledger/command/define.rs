@@ -31,7 +31,7 @@ pub struct Define {
 #[derive(Debug, Clone)]
 pub(crate) enum DefinePlan {
     Create(Vec<NewRegion>),
-    Change(ItemKey),
+    Change(ItemRef),
 }
 
 impl Handler for Define {
@@ -152,9 +152,9 @@ impl Ledger {
     }
 
     /// Creates an item; the first region is the default one.
-    fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemKey {
+    fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemRef {
         let shard = self.context.shard;
-        let key: ItemKey = (shard, ItemNumber(self.next_item));
+        let key = ItemRef { home: shard, item: ItemNumber(self.next_item) };
         self.next_item = self.next_item.saturating_add(1);
         let (regions, layout) = extended(&added, &[], &[]);
         let total = sum_of_quotas(added.iter().map(|new| &new.plan));

@@ -5,7 +5,7 @@ use super::prelude::*;
 pub(crate) struct DeleteAbort;
 
 impl Handler<Delete> for DeleteAbort {
-    type Plan = (ItemKey, Mode);
+    type Plan = (ItemRef, Mode);
 
     fn destination(delete: &Delete) -> Destination<'_> {
         Destination::Home(delete.name.borrowed())

@@ -15,7 +15,7 @@ pub(crate) enum DeletePlan {
 }
 
 impl Handler for DeleteAtRevision {
-    type Plan = (ItemKey, DeletePlan);
+    type Plan = (ItemRef, DeletePlan);
 
     fn destination(delete: &Self) -> Destination<'_> {
         Destination::Home(delete.name.borrowed())
@@ -30,7 +30,7 @@ impl Handler for DeleteAtRevision {
             let retire = Retire { name };
             return Ok((Retire::check(&retire, ledger)?, DeletePlan::Retire(retire)));
         }
-        let begin = Delete { name, item: key.1 };
+        let begin = Delete { name, item: key.item };
         Ok((DeleteBegin::check(&begin, ledger)?, DeletePlan::Begin(begin)))
     }
 

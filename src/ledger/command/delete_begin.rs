@@ -15,13 +15,13 @@ pub struct Delete {
 pub(crate) struct DeleteBegin;
 
 impl Handler<Delete> for DeleteBegin {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(delete: &Delete) -> Destination<'_> {
         Destination::Home(delete.name.borrowed())
     }
 
-    fn check(delete: &Delete, ledger: &Ledger) -> Checked<ItemKey> {
+    fn check(delete: &Delete, ledger: &Ledger) -> Checked<ItemRef> {
         let (key, _, home) = ledger.item_of_number(&delete.name, delete.item)?;
         if home.deleting.is_some() {
             return ledger.item_unchanged(key);
@@ -30,7 +30,7 @@ impl Handler<Delete> for DeleteBegin {
         Ok(key)
     }
 
-    fn apply(_: &Delete, key: ItemKey, ledger: &mut Ledger) -> Answer {
+    fn apply(_: &Delete, key: ItemRef, ledger: &mut Ledger) -> Answer {
         if let Some(item) = ledger.touch_item(key) {
             let mode = std::mem::replace(&mut item.record.mode, Mode::Paused);
             item.revise_copies();

@@ -5,7 +5,7 @@ use super::prelude::*;
 pub(crate) struct DeleteCommit;
 
 impl Handler<Delete> for DeleteCommit {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(delete: &Delete) -> Destination<'_> {
         Destination::Home(delete.name.borrowed())
@@ -28,6 +28,6 @@ impl Handler<Delete> for DeleteCommit {
 
     fn apply(_: &Delete, key: Self::Plan, ledger: &mut Ledger) -> Answer {
         ledger.retire_item(key, UnixMs(0));
-        Answer::Retired { item: key.1 }
+        Answer::Retired { item: key.item }
     }
 }

@@ -54,7 +54,7 @@ impl Ledger {
             }
             return None;
         };
-        let at = (location.bucket, location.slot, sequence);
+        let at = RecordAddress { bucket: location.bucket, slot: location.slot, sequence };
         let expires = !is_sold && self.is_line_of_late_order(at);
         let mut hour = 0;
         self.revise_at(at, None, |record| {

@@ -11,15 +11,15 @@ pub struct EraseCopy {
 }
 
 impl Handler for EraseCopy {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(_: &Self) -> Destination<'_> {
         Destination::Unspecified
     }
 
     fn check(erase: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        let key: ItemKey = (erase.item.home, erase.item.item);
-        let is_own_number = ledger.homes().rule.is_implied() && key.0 == ledger.context.shard;
+        let key = erase.item;
+        let is_own_number = ledger.homes().rule.is_implied() && key.home == ledger.context.shard;
         if ledger.items.get(&key).map_or(is_own_number, |item| item.record.home.is_some()) {
             return refuse(Refusal::NotOwner);
         }

@@ -10,18 +10,18 @@ pub struct SetLabel {
 }
 
 impl Handler for SetLabel {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(set: &Self) -> Destination<'_> {
         Destination::Home(set.name.borrowed())
     }
 
-    fn check(set: &Self, ledger: &Ledger) -> Checked<ItemKey> {
+    fn check(set: &Self, ledger: &Ledger) -> Checked<ItemRef> {
         validate::reference("label", Some(&set.label))?;
         Ok(ledger.item_at_home(&set.name)?.0)
     }
 
-    fn apply(set: &Self, key: ItemKey, ledger: &mut Ledger) -> Answer {
+    fn apply(set: &Self, key: ItemRef, ledger: &mut Ledger) -> Answer {
         if let Some(item) = ledger.touch_item(key) {
             item.revise_copies();
             item.record.definition.metadata.insert("label".to_owned(), set.label.clone());

@@ -32,7 +32,7 @@ impl Handler for LinesEnded {
 
     fn apply(_: &Self, (at, parts): Self::Plan, ledger: &mut Ledger) -> Answer {
         ledger.set_parts(at, Some(&parts));
-        ledger.schedule_forgetting(at.0);
+        ledger.schedule_forgetting(at.bucket);
         Answer::Noted
     }
 }

@@ -53,7 +53,7 @@ impl Handler for LinesReturned {
 
     fn apply(_: &Self, (at, parts): Self::Plan, ledger: &mut Ledger) -> Answer {
         ledger.set_parts(at, Some(&parts));
-        ledger.schedule_forgetting(at.0);
+        ledger.schedule_forgetting(at.bucket);
         let Some(hold) = ledger.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
         Answer::Hold { hold, replayed: false }
     }

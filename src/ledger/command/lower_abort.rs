@@ -6,7 +6,7 @@ use crate::holds::item::lookup::first_bucket;
 pub(crate) struct LowerAbort;
 
 impl Handler<LowerEnd> for LowerAbort {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(end: &LowerEnd) -> Destination<'_> {
         Destination::Home(end.name.borrowed())

@@ -25,7 +25,7 @@ pub struct LowerBegin {
 }
 
 impl Handler for LowerBegin {
-    type Plan = (ItemKey, Lowering);
+    type Plan = (ItemRef, Lowering);
 
     fn destination(begin: &Self) -> Destination<'_> {
         Destination::Home(begin.name.borrowed())

@@ -21,7 +21,7 @@ pub struct LowerEnd {
 pub(crate) struct LowerCommit;
 
 impl Handler<LowerEnd> for LowerCommit {
-    type Plan = (ItemKey, Lowering, Demand);
+    type Plan = (ItemRef, Lowering, Demand);
 
     fn destination(end: &LowerEnd) -> Destination<'_> {
         Destination::Home(end.name.borrowed())

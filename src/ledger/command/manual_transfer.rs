@@ -62,7 +62,7 @@ impl Ledger {
     pub(crate) fn check_claim(&self, adjust: &Adjust, send: &SendStock) -> Checked<()> {
         validate::quantity("quantity", send.quantity)?;
         let (key, item) = self.item_at_home(&adjust.name)?;
-        if (send.from.home, send.from.item) != key || item.placement(send.from.bucket).is_none() {
+        if send.from.item_ref() != key || item.placement(send.from.bucket).is_none() {
             return refuse(Refusal::ItemNotFound);
         }
         match self.known_move(item, &adjust.key, send)? {
@@ -82,7 +82,7 @@ impl Ledger {
     ) -> Checked<(SendStock, SendPlan)> {
         validate::quantity("quantity", send.quantity)?;
         let Some(bucket) = self.buckets.get(&send.from) else { return refuse(Refusal::NotOwner) };
-        let item = self.live_item((send.from.home, send.from.item));
+        let item = self.live_item(send.from.item_ref());
         let Some(item) = item.filter(|item| item.record.name == adjust.name) else {
             return refuse(Refusal::NotOwner);
         };
@@ -117,7 +117,7 @@ impl Ledger {
 
     pub(crate) fn remember_move(&mut self, adjust: &Adjust, change: Change) {
         let Some(send) = move_of(&change) else { return };
-        let key: ItemKey = (send.from.home, send.from.item);
+        let key = send.from.item_ref();
         self.touch_item(key);
         let receipt = Adjust { key: [MOVES, &adjust.key].concat(), change, ..adjust.clone() };
         self.remember_adjustment(key, &receipt, None);

@@ -10,7 +10,7 @@ pub(crate) struct MoveStock;
 impl Ledger {
     /// Moves units that bucket 0 has just received to another region's bucket, if that is on this
     /// shard. They are never in transit, so no bound applies.
-    pub(super) fn move_from_first_bucket(&mut self, key: ItemKey, to: BucketId, quantity: u64) {
+    pub(super) fn move_from_first_bucket(&mut self, key: ItemRef, to: BucketId, quantity: u64) {
         let from = first_bucket(key);
         let TransferCounters { sent: if_sent, acked, .. } = self.pair(from, to);
         let same_region = false;

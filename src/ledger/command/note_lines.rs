@@ -74,7 +74,7 @@ impl Handler for NoteLines {
             ledger.note_erased_line(item, line);
         }
         ledger.context.shipping.judge(at);
-        ledger.schedule_forgetting(at.0);
+        ledger.schedule_forgetting(at.bucket);
         ledger.answer_at(at, false)
     }
 }

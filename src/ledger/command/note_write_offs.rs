@@ -31,7 +31,7 @@ impl Handler for NoteWriteOffs {
     }
 
     fn apply(note: &Self, known: u64, ledger: &mut Ledger) -> Answer {
-        let key = (note.at.home, note.at.item);
+        let key = note.at.item_ref();
         let Some(bucket) = ledger.buckets.get_mut(&note.at) else { return Answer::Noted };
         bucket.touch(&mut ledger.context);
         bucket.stock.note_report(note.from, note.units);

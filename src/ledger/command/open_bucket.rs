@@ -48,9 +48,10 @@ impl Handler for OpenBucket {
         if !ledger.may_have_numbered(open.name.borrowed(), open.bucket.home) {
             return refuse(Refusal::NotOwner);
         }
-        let item: ItemKey = (open.bucket.home, open.bucket.item);
+        let item = open.bucket.item_ref();
         let is_home = ledger.homes().of(open.name.borrowed()) == ledger.context.shard;
-        let is_superseded = ledger.names.get(&open.name).is_some_and(|bound| bound.1 > item.1);
+        let is_superseded =
+            ledger.names.get(&open.name).is_some_and(|bound| bound.item > item.item);
         match ledger.items.get(&item).map(|known| &known.record) {
             Some(known) if !known.retired => {
                 refuse_transfer_if(known.name != open.name, "that number belongs to another item")?;
@@ -70,7 +71,7 @@ impl Handler for OpenBucket {
     }
 
     fn apply(open: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let item: ItemKey = (open.bucket.home, open.bucket.item);
+        let item = open.bucket.item_ref();
         // A region's floor belongs to its first bucket.
         let floor = if open.place.0 == 0 { open.floor } else { 0 };
         let region = RegionRecord::new(&RegionInfo {

@@ -398,7 +398,11 @@ impl Ledger {
         if let Some((parts, life_ms)) = gathered {
             if let Some(events) = &mut context.events {
                 let sequence = bucket.holds.slots.get_or_new(hashes.slot).next;
-                events.hold((bucket.key, hashes.slot, sequence), None, &record);
+                events.hold(
+                    RecordAddress { bucket: bucket.key, slot: hashes.slot, sequence },
+                    None,
+                    &record,
+                );
             }
             record.parts = parts.borrowed();
             record.begin_full_life(life_ms);
@@ -413,7 +417,10 @@ impl Ledger {
         }
         self.schedule_after_cart((location.bucket, self.context.now.0 / HOUR_MS), false);
         if let Some(OrderRepeat::Renews(old)) = plan.repeat {
-            self.finish_renewal(old, (location.bucket, location.slot, sequence));
+            self.finish_renewal(
+                old,
+                RecordAddress { bucket: location.bucket, slot: location.slot, sequence },
+            );
         }
         Some((sequence, expires_at))
     }

@@ -32,7 +32,7 @@ impl Ledger {
     /// Plans the protection of a checked change of the total.
     pub(super) fn plan_protection(
         &self,
-        key: ItemKey,
+        key: ItemRef,
         change: Change,
         protection: Protection,
     ) -> Checked<ProtectedUnits> {
@@ -75,7 +75,7 @@ impl Ledger {
     }
 
     /// Protects the units that bucket 0 has just received.
-    pub(super) fn protect(&mut self, key: ItemKey, protected: ProtectedUnits) {
+    pub(super) fn protect(&mut self, key: ItemRef, protected: ProtectedUnits) {
         let ProtectedUnits { plans, region, units } = protected;
         let Some(item) = self.touch_item(key) else { return };
         item.revise_copies();

@@ -11,14 +11,14 @@ pub struct QuotasMet {
 }
 
 impl Handler for QuotasMet {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(met: &Self) -> Destination<'_> {
         Destination::Item(met.item)
     }
 
-    fn check(met: &Self, ledger: &Ledger) -> Checked<ItemKey> {
-        let key: ItemKey = (met.item.home, met.item.item);
+    fn check(met: &Self, ledger: &Ledger) -> Checked<ItemRef> {
+        let key = met.item;
         let Some(StoredItem { record, .. }) = ledger.live_item(key) else {
             return answer_now(Answer::Noted);
         };
@@ -28,7 +28,7 @@ impl Handler for QuotasMet {
         check_revision(met.revision, record.revision).map(|()| key)
     }
 
-    fn apply(_: &Self, key: ItemKey, ledger: &mut Ledger) -> Answer {
+    fn apply(_: &Self, key: ItemRef, ledger: &mut Ledger) -> Answer {
         if let Some(item) = ledger.touch_item(key) {
             item.record.has_moved_quotas = false;
         }

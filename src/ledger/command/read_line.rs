@@ -30,7 +30,7 @@ impl Ledger {
     #[doc(hidden)]
     pub fn line_view(&self, line: &LineRef) -> Option<Box<HoldView>> {
         let at = self.locate_line(line)?;
-        self.view_at((at.bucket, at.slot, at.sequence?))
+        self.view_at(RecordAddress { bucket: at.bucket, slot: at.slot, sequence: at.sequence? })
     }
 
     pub(super) fn answer_line(&self, line: &LineRef) -> Answer {

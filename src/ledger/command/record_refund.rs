@@ -61,7 +61,10 @@ impl Handler for RecordRefund {
 }
 
 impl Ledger {
-    fn release_refunded(&mut self, at @ (key, slot, sequence): RecordAddress) -> Answer {
+    fn release_refunded(
+        &mut self,
+        at @ RecordAddress { bucket: key, slot, sequence }: RecordAddress,
+    ) -> Answer {
         // Versions 1 to 3 store no notes.
         let note = self.follows(Rule::NotesAreStored).then_some(REFUND_NOTE);
         let Ledger { buckets, context, .. } = self;

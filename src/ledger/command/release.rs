@@ -56,7 +56,7 @@ impl Handler for Release {
             ledger.forbid_substitute(at);
         }
         let answer = ledger.transition(plan, release.reason.as_deref());
-        if is_new && ledger.buckets.get(&at.0).is_some_and(|bucket| bucket.keeps_every_key()) {
+        if is_new && ledger.buckets.get(&at.bucket).is_some_and(|bucket| bucket.keeps_every_key()) {
             ledger.keep_verdict(at);
         }
         answer

@@ -11,7 +11,7 @@ pub struct Retire {
 }
 
 impl Handler for Retire {
-    type Plan = ItemKey;
+    type Plan = ItemRef;
 
     fn destination(retire: &Self) -> Destination<'_> {
         Destination::Home(retire.name.borrowed())
@@ -35,6 +35,6 @@ impl Handler for Retire {
 
     fn apply(_: &Self, key: Self::Plan, ledger: &mut Ledger) -> Answer {
         ledger.retire_item(key, UnixMs(0));
-        Answer::Retired { item: key.1 }
+        Answer::Retired { item: key.item }
     }
 }

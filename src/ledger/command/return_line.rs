@@ -98,7 +98,7 @@ impl Handler for ReturnLine {
             }
             if units.units() == 0 {
                 ledger.set_parts(at, parts.as_ref());
-                ledger.schedule_forgetting(at.0);
+                ledger.schedule_forgetting(at.bucket);
             }
         }
         for options in PARCELS {
@@ -111,7 +111,7 @@ impl Handler for ReturnLine {
         }
         if let Some(parts) = ledger.line_hold(line).and_then(|it| returned.reopened(&it, ledger)) {
             ledger.set_parts(at, Some(&parts));
-            ledger.schedule_forgetting(at.0);
+            ledger.schedule_forgetting(at.bucket);
         }
         ledger.answer_line(&returned.line)
     }

@@ -49,7 +49,7 @@ impl Handler for SendStock {
     fn check(send: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::quantity("quantity", send.quantity)?;
         let bucket = ledger.live_bucket(send.from)?;
-        let key: ItemKey = (send.from.home, send.from.item);
+        let key = send.from.item_ref();
         ledger.check_counted(key)?;
         let is_broken = ledger.items.get(&key).is_none_or(|item| item.record.invariant_broken);
         refuse_transfer_if(is_broken, "the donor is paused by a broken invariant")?;
@@ -82,7 +82,7 @@ impl Ledger {
     /// Checks the receiver and its region against the layout. Skips a layout of one bucket, which
     /// does not list buckets from `OpenBucket`.
     fn check_receiver(&self, bucket: &Bucket, send: &SendStock) -> Checked<()> {
-        let item = self.items.get(&(send.from.home, send.from.item));
+        let item = self.items.get(&send.from.item_ref());
         let Some(item) = item.filter(|item| item.record.layout.len() > 1) else { return Ok(()) };
         let Some(to) = item.placement(send.to) else {
             return refuse_transfer("the item has no such bucket");

@@ -28,7 +28,7 @@ pub struct SetLayout {
 
 #[derive(Debug, Clone)]
 pub(crate) struct LayoutChange {
-    item: ItemKey,
+    item: ItemRef,
     plans: BTreeMap<String, RegionPlan>,
     /// All regions after the change.
     regions: Vec<RegionInfo>,
@@ -123,7 +123,7 @@ impl Ledger {
     /// proposer checks the other shards. Closing a region is always allowed.
     fn check_quota_covers_stock(
         &self,
-        key: ItemKey,
+        key: ItemRef,
         region: RegionOrdinal,
         was: &RegionPlan,
         plan: &RegionPlan,

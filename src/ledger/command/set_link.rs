@@ -18,7 +18,7 @@ pub struct SetLink {
 }
 
 impl Handler for SetLink {
-    type Plan = (ItemKey, Option<(TotalDelta, Demand)>);
+    type Plan = (ItemRef, Option<(TotalDelta, Demand)>);
 
     fn destination(set: &Self) -> Destination<'_> {
         Destination::Home(set.name.borrowed())
@@ -78,7 +78,7 @@ impl Ledger {
     /// Refuses a new link unless the item's units are a plain number in one bucket.
     pub(crate) fn check_linkable(
         &self,
-        key: ItemKey,
+        key: ItemRef,
         item: &StoredItem,
         home: &HomeRecord,
     ) -> Checked<()> {

@@ -18,7 +18,7 @@ pub struct SetMode {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ModePlan {
-    item: ItemKey,
+    item: ItemRef,
     mode: Mode,
     broken: bool,
 }

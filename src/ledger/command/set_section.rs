@@ -33,7 +33,7 @@ pub enum SectionReply {
 }
 
 pub(crate) struct SectionChange {
-    item: ItemKey,
+    item: ItemRef,
     number: usize,
     section: Section,
     is_new: bool,

@@ -137,7 +137,7 @@ impl Ledger {
 
     pub(crate) fn record_shipment(&mut self, (at, parts): ShipPlan) -> Answer {
         let answer = self.change_at(at, Some(&parts), |_| {});
-        self.schedule_forgetting(at.0);
+        self.schedule_forgetting(at.bucket);
         answer
     }
 }

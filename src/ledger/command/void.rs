@@ -51,7 +51,8 @@ impl Handler for Void {
         }
         match location.sequence {
             Some(cart) => {
-                let at = (location.bucket, location.slot, cart);
+                let at =
+                    RecordAddress { bucket: location.bucket, slot: location.slot, sequence: cart };
                 ledger.forbid_substitute(at);
                 ledger.release_at(at)
             }

@@ -5,9 +5,9 @@
 
 use crate::format::page::{PageId, PageKind, value};
 use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
-use crate::holds::item::{ItemKey, StoredItem};
-use crate::{BucketId, Ledger};
+use crate::{BucketId, ItemRef, Ledger};
 
 /// Checks a bucket's equation, and that its item's total, its seats and its shipments agree with
 /// its counters.
@@ -23,7 +23,7 @@ pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
 
 impl Ledger {
     /// Marks an item's record dirty and returns the item. Call this before every change.
-    pub(crate) fn touch_item(&mut self, key: ItemKey) -> Option<&mut StoredItem> {
+    pub(crate) fn touch_item(&mut self, key: ItemRef) -> Option<&mut StoredItem> {
         let item = self.items.get_mut(&key)?;
         self.context.waiting.notice(first_bucket(key));
         if !std::mem::replace(&mut item.touched, true) {
@@ -56,7 +56,7 @@ impl Ledger {
             let name = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
             let hash = context.hash(name, |out| bucket.encode(out));
             context.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
-            let item_key = (key.home, key.item);
+            let item_key = key.item_ref();
             let Some(item) = items.get(&item_key) else { continue };
             context.spread_changes.note_bucket(bucket, item);
             if bucket.has_duties(item) {

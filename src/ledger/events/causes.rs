@@ -10,10 +10,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::holds::bucket::Bucket;
-use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::shop::shelf::{ShelfChange, signed};
-use crate::{BucketRef, Count, Ledger};
+use crate::{BucketRef, Count, ItemRef, Ledger};
 
 /// The cause of a movement. Its number is stored, so new kinds go last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,7 +133,7 @@ impl Ledger {
     /// is noted without units, because the first one makes its item tracked.
     pub(crate) fn note_adjustment(
         &mut self,
-        item: ItemKey,
+        item: ItemRef,
         kind: MovementKind,
         units: i64,
         reason: &str,

@@ -10,7 +10,7 @@ use super::reader::{BucketNote, EntryEvents, HoldNote};
 use super::{EventFilter, EventKind, EventKinds};
 use crate::format::page::varint::{VarintReader, put_bytes};
 use crate::shop::shelf::signed;
-use crate::{BucketId, HoldView, ItemName, ItemNumber, ItemView, UnixMs};
+use crate::{BucketId, HoldView, ItemName, ItemNumber, ItemRef, ItemView, UnixMs};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StockMovement {
@@ -134,8 +134,11 @@ impl EntryEvents<'_> {
             let hold = Some(view);
             movements.push(StockMovement { units, hold, ..self.movement(bucket, kind) });
         }
-        let own = (bucket.key.home, bucket.key.item);
-        let is_revised = self.items.iter().any(|(_, item)| (item.home, item.number) == own);
+        let own = bucket.key.item_ref();
+        let is_revised = self
+            .items
+            .iter()
+            .any(|(_, item)| ItemRef { home: item.home, item: item.number } == own);
         if bucket.figures.is_some() && (holds.is_empty() || is_revised) {
             movements.push(self.movement(bucket, MovementKind::Unknown));
         }

@@ -12,13 +12,13 @@ use super::{EventKind, form, tag};
 use crate::format::page::value;
 use crate::format::page::varint::{put_bytes, put_u64};
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, ItemRecord};
+use crate::holds::item::ItemRecord;
 use crate::holds::record::encoding::{OperationReceipts, RecordTemplate};
 use crate::holds::record::parts::PartTag;
 use crate::holds::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
 use crate::shop::order::change::OrderChanges;
 use crate::shop::shelf::signed;
-use crate::{BucketRef, Ledger, ReturnOptions, Rule};
+use crate::{BucketRef, ItemRef, Ledger, RecordAddress, ReturnOptions, Rule};
 
 /// Stands in for the idempotency key, without which a record does not decode.
 const NO_KEY: &str = "-";
@@ -128,7 +128,7 @@ pub(crate) struct EventRecorder {
     with_parts: BTreeMap<BucketRef, Vec<Range<usize>>>,
     /// In the order of their first changes, in which the entry also summarises them.
     buckets_before: VecDeque<(BucketRef, (StockFigures, StockBalance))>,
-    items_before: BTreeMap<ItemKey, ItemMark>,
+    items_before: BTreeMap<ItemRef, ItemMark>,
 }
 
 impl EventRecorder {
@@ -136,12 +136,12 @@ impl EventRecorder {
         self.buckets_before.push_back((bucket.key, (figures(bucket), StockBalance::of(bucket))));
     }
 
-    pub(crate) fn before_item(&mut self, key: ItemKey, record: &ItemRecord) {
+    pub(crate) fn before_item(&mut self, key: ItemRef, record: &ItemRecord) {
         self.items_before.insert(key, ItemMark::of(record));
     }
 
     /// Keeps one new revision of a touched item from making an event.
-    pub(crate) fn skip_revision(&mut self, key: ItemKey) {
+    pub(crate) fn skip_revision(&mut self, key: ItemRef) {
         if let Some(before) = self.items_before.get_mut(&key) {
             before.revision = before.revision.saturating_add(1);
         }
@@ -150,7 +150,7 @@ impl EventRecorder {
     /// Notes a new or rewritten record, unless callers see no change.
     pub(crate) fn hold(
         &mut self,
-        (bucket, slot, sequence): (BucketRef, u16, u64),
+        RecordAddress { bucket, slot, sequence }: RecordAddress,
         before: Option<HoldMark>,
         record: &HoldRecord<'_>,
     ) {
@@ -288,7 +288,7 @@ impl Ledger {
         let Some(events) = &mut self.context.events else { return };
         let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
         let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
-        let found = self.buckets.get(&key).zip(self.items.get(&(key.home, key.item)));
+        let found = self.buckets.get(&key).zip(self.items.get(&key.item_ref()));
         let Some((bucket, item)) = found else { return };
         let out = &mut events.summaries;
         let name = &item.record.name;
@@ -315,7 +315,7 @@ impl Ledger {
     }
 
     /// Notes a touched item at the end of the entry. Only its home shard has events of an item.
-    pub(crate) fn summarise_item(&mut self, key: ItemKey) {
+    pub(crate) fn summarise_item(&mut self, key: ItemRef) {
         let Some(events) = &mut self.context.events else { return };
         let before = events.items_before.remove(&key);
         let Some(item) = self.items.get(&key) else { return };

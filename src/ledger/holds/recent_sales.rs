@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::holds::item::ItemKey;
 use crate::holds::item::map::ItemMap;
-use crate::{Ledger, NameRef, UnixMs};
+use crate::{ItemRef, Ledger, NameRef, UnixMs};
 
 /// The number of seconds for which a series keeps each second apart.
 pub const SECONDS_KEPT: u64 = 180;
@@ -100,12 +99,12 @@ pub(crate) struct RecentSales {
     tenants: BTreeMap<Box<str>, SalesSeries>,
     items: ItemMap<SalesSeries>,
     /// The second of the last sweep, and the item with which the next one begins.
-    swept: (u64, ItemKey),
+    swept: (u64, ItemRef),
 }
 
 impl RecentSales {
     /// Notes that an entry has raised an item's sold units.
-    pub(crate) fn record(&mut self, item: ItemKey, tenant: &str, units: u64, now: UnixMs) {
+    pub(crate) fn record(&mut self, item: ItemRef, tenant: &str, units: u64, now: UnixMs) {
         let point = SalesPoint { second: now.0 / 1000, units };
         if point.second != self.swept.0 {
             self.sweep(point.second);
@@ -121,7 +120,7 @@ impl RecentSales {
         }
     }
 
-    pub(crate) fn of_item(&self, item: ItemKey) -> &[SalesPoint] {
+    pub(crate) fn of_item(&self, item: ItemRef) -> &[SalesPoint] {
         self.items.get(&item).map_or(&[], |series| &series.0)
     }
 
@@ -136,7 +135,7 @@ impl RecentSales {
         self.swept = (second, next.unwrap_or_default());
         let items = self.items.iter_from(from).take(SWEPT_MAX);
         let outdated = items.filter(|(_, series)| series.is_outdated(second));
-        let outdated: Vec<ItemKey> = outdated.map(|(key, _)| key).collect();
+        let outdated: Vec<ItemRef> = outdated.map(|(key, _)| key).collect();
         for key in outdated {
             self.items.remove(&key);
         }
@@ -168,8 +167,8 @@ mod tests {
     use super::*;
     use crate::{ItemNumber, ShardId};
 
-    fn item(number: u64) -> ItemKey {
-        (ShardId(0), ItemNumber(number))
+    fn item(number: u64) -> ItemRef {
+        ItemRef { home: ShardId(0), item: ItemNumber(number) }
     }
 
     #[test]

@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
-use crate::holds::item::{ItemKey, StoredItem};
 use crate::{BucketRef, ItemRef, Ledger};
 
 /// The changes of spread items that the shard's tasks have not taken yet.
 #[derive(Debug, Default)]
 pub struct SpreadChanges {
     /// Items at home here that were changed or loaded.
-    layouts: BTreeSet<ItemKey>,
+    layouts: BTreeSet<ItemRef>,
     /// Changed buckets, with their held and sold units before the first change, if known.
     buckets: BTreeMap<BucketRef, Option<u64>>,
 }
@@ -28,7 +28,7 @@ impl SpreadChanges {
     }
 
     /// Notes a changed item. Its quotas may differ now, and bucket 0 must meet them.
-    pub(crate) fn note_item(&mut self, key: ItemKey, item: &StoredItem) {
+    pub(crate) fn note_item(&mut self, key: ItemRef, item: &StoredItem) {
         if item.record.layout.len() > 1 && item.record.home.is_some() {
             self.layouts.insert(key);
             self.buckets.entry(first_bucket(key)).or_default();
@@ -36,7 +36,7 @@ impl SpreadChanges {
     }
 
     /// Notes the spread items of a freshly loaded ledger.
-    pub(crate) fn note_loaded(&mut self, items: &BTreeSet<ItemKey>) {
+    pub(crate) fn note_loaded(&mut self, items: &BTreeSet<ItemRef>) {
         self.layouts.clone_from(items);
     }
 
@@ -51,7 +51,7 @@ impl SpreadChanges {
     /// Takes up to `limit` items whose layout may have changed.
     pub fn take_layouts(&mut self, limit: usize) -> Vec<ItemRef> {
         let keys = std::iter::from_fn(|| self.layouts.pop_last()).take(limit);
-        keys.map(|(home, item)| ItemRef { home, item }).collect()
+        keys.map(|ItemRef { home, item }| ItemRef { home, item }).collect()
     }
 
     /// Takes up to `limit` changed buckets, with their held and sold units before the change.
@@ -76,6 +76,6 @@ impl Ledger {
     /// creation is not applied yet does not count as deleted.
     pub fn is_deleted(&self, item: ItemRef) -> bool {
         let is_to_come = item.home == self.context.shard && item.item.0 >= self.next_item;
-        !is_to_come && self.live_item((item.home, item.item)).is_none()
+        !is_to_come && self.live_item(item).is_none()
     }
 }

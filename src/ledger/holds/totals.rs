@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::recent_sales::RecentSales;
-use crate::{BucketRef, Figures, Ledger, UnixMs};
+use crate::{BucketRef, Figures, ItemRef, Ledger, UnixMs};
 
 /// The rank of a bucket; greater is busier. Both parts are coarse, so the ranking rarely changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,12 +35,12 @@ pub(crate) struct RunningTotals {
     /// The sums of [`counters`]. 128 bits cannot overflow.
     sums: [u128; 7],
     /// Includes every item with a broken invariant, and may include erased items.
-    broken: BTreeSet<ItemKey>,
-    pub(crate) with_draws: BTreeSet<ItemKey>,
+    broken: BTreeSet<ItemRef>,
+    pub(crate) with_draws: BTreeSet<ItemRef>,
     /// Items at home here that have several buckets and are not deleted.
-    pub(crate) spread: BTreeSet<ItemKey>,
+    pub(crate) spread: BTreeSet<ItemRef>,
     /// Bundles at home here that are not deleted.
-    pub(crate) bundles: BTreeSet<ItemKey>,
+    pub(crate) bundles: BTreeSet<ItemRef>,
     /// Remembered holds by tenant, without the retained ones. Never zero.
     holds: BTreeMap<Box<str>, u64>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
@@ -80,7 +80,7 @@ impl RunningTotals {
         let [_, counted_sold, ..] = bucket.holds.totals_share.counters;
         let sold = bucket.stock.sold().saturating_sub(counted_sold);
         if sold > 0 && bucket.has_stock() {
-            self.sales.record((bucket.key.home, bucket.key.item), tenant, sold, now);
+            self.sales.record(bucket.key.item_ref(), tenant, sold, now);
         }
         self.count_bucket(bucket, tenant, now);
     }
@@ -119,7 +119,7 @@ impl RunningTotals {
     }
 
     /// Counts an item that was changed or loaded.
-    pub(crate) fn count_item(&mut self, key: ItemKey, item: &StoredItem) {
+    pub(crate) fn count_item(&mut self, key: ItemRef, item: &StoredItem) {
         if item.draw_rules().is_some() {
             self.with_draws.insert(key);
         }
@@ -204,7 +204,7 @@ impl Ledger {
         let ranked = self.context.totals.ranking.range(bound(0)..bound(u64::MAX)).rev();
         let mut seen = BTreeSet::new();
         let items = ranked.filter_map(|((_, rank), bucket)| {
-            let key = (bucket.home, bucket.item);
+            let key = bucket.item_ref();
             let record = &self.items.get(&key)?.record;
             let is_wanted = record.name.tenant == tenant && !record.retired && seen.insert(key);
             is_wanted.then(|| (*rank, record.name.item.clone()))
@@ -216,7 +216,7 @@ impl Ledger {
     pub(crate) fn load_totals(&mut self) {
         let totals = &mut self.context.totals;
         for bucket in self.buckets.values_mut() {
-            let item = self.items.get(&(bucket.key.home, bucket.key.item));
+            let item = self.items.get(&bucket.key.item_ref());
             let tenant = item.map_or("", |item| &item.record.name.tenant);
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::finish::is_conserved;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::slot::HoldSlot;
 use crate::stock::{TakenUnits, TransferCounters};
-use crate::{BucketId, Found, ItemNumber, Ledger, NameRef, UnixMs};
+use crate::{BucketId, Found, ItemNumber, ItemRef, Ledger, NameRef, UnixMs};
 
 /// After this many holds, the query stops at the end of the current slot. Each query may cost a
 /// round trip to the leader.
@@ -102,11 +102,11 @@ pub struct BucketAudit {
 impl Ledger {
     pub(super) fn find_audit(
         &self,
-        (key, item): (ItemKey, &StoredItem),
+        (key, item): (ItemRef, &StoredItem),
         counted: AuditSource,
     ) -> Found {
         Found::Audit(Box::new(Audit {
-            number: key.1,
+            number: key.item,
             total: item.record.home.as_ref().map(|home| home.total),
             buckets: self.buckets_of(key).map(|bucket| self.audit(item, bucket, counted)).collect(),
             as_of: self.context.now,
@@ -126,12 +126,12 @@ impl Ledger {
 
     pub(super) fn recount(
         &self,
-        key: ItemKey,
+        key: ItemRef,
         from: Option<(BucketId, u16)>,
         holds_max: usize,
     ) -> Recount {
         let from = from.unwrap_or((BucketId(0), 0));
-        let mut recount = Recount { number: key.1, astray: Vec::new(), next: None };
+        let mut recount = Recount { number: key.item, astray: Vec::new(), next: None };
         let mut holds = 0_usize;
         for bucket in self.buckets_of(key) {
             let at = bucket.key.bucket;

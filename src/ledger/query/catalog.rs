@@ -3,9 +3,9 @@
 use std::ops::Bound;
 
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::recent_sales::SalesRate;
-use crate::{Ledger, Mode, UnixMs};
+use crate::{ItemRef, Ledger, Mode, UnixMs};
 
 /// The most names that one step visits. The shard waits for the step.
 pub(super) const STEP_NAMES: usize = 256;
@@ -62,7 +62,7 @@ impl Ledger {
         names.next().and(last).map(str::to_owned)
     }
 
-    fn catalog_figures(&self, key: ItemKey, item: &StoredItem, now: UnixMs) -> CatalogFigures {
+    fn catalog_figures(&self, key: ItemRef, item: &StoredItem, now: UnixMs) -> CatalogFigures {
         let record = &item.record;
         let applied = self.now();
         let is_paused = record.invariant_broken || record.mode == Mode::Paused;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::bucket_ref;
-use crate::holds::item::{ItemKey, StoredItem};
 use crate::stock::TransferCounters;
 use crate::{
     AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
@@ -23,7 +23,7 @@ const DUTIES_MAX: usize = 1_000;
 // Released: its public shape is fixed.
 pub struct DutyCursor {
     bucket: Option<BucketRef>,
-    item: Option<ItemKey>,
+    item: Option<ItemRef>,
 }
 
 impl DutyCursor {
@@ -54,7 +54,7 @@ impl Bucket {
 #[doc(hidden)]
 impl Ledger {
     pub(crate) fn levels(&self, item: ItemRef) -> Option<Levels> {
-        let key: ItemKey = (item.home, item.item);
+        let key = item;
         let found = self.live_item(key)?;
         let home = found.record.home.as_ref();
         Some(Levels {
@@ -99,7 +99,7 @@ impl Ledger {
 
     pub(crate) fn find_duties(&self, after: Option<BucketRef>, limit: u32) -> Found {
         let limit = usize::try_from(limit).unwrap_or(DUTIES_MAX).min(DUTIES_MAX);
-        let item = after.map(|after| (after.home, after.item));
+        let item = after.map(|after| after.item_ref());
         Found::Duties(self.next_duties(DutyCursor { bucket: after, item }, limit).0)
     }
 
@@ -129,7 +129,7 @@ impl Ledger {
     /// Adds a delivery for each receiver with unacknowledged units, and the reports for home.
     fn deliveries_of(&self, bucket: &Bucket, duties: &mut Vec<Duty>) {
         let from = bucket.key.bucket;
-        let item = self.items.get(&(bucket.key.home, bucket.key.item));
+        let item = self.items.get(&bucket.key.item_ref());
         let home = item.map(|it| self.homes().of(it.record.name.borrowed())).unwrap_or_default();
         if bucket.must_tell_orders {
             return duties.push(Duty::TellOrders { bucket: bucket.key, home });
@@ -147,10 +147,9 @@ impl Ledger {
         }
     }
 
-    fn duties_of(&self, key: ItemKey, duties: &mut Vec<Duty>) {
-        let Some(found) = self.items.get(&key) else { return };
+    fn duties_of(&self, item: ItemRef, duties: &mut Vec<Duty>) {
+        let Some(found) = self.items.get(&item) else { return };
         let Some(home) = &found.record.home else { return };
-        let item = ItemRef { home: key.0, item: key.1 };
         if found.record.retired {
             let erase =
                 |copy: &CopyView| Duty::Erase { shard: copy.shard, erase: EraseCopy { item } };
@@ -165,7 +164,7 @@ impl Ledger {
             Some(Duty::Configure { shard: copy.shard, configure })
         }));
         if let Some(lowering) = &home.lowering
-            && let Some(bucket) = self.buckets.get(&bucket_ref(key, BucketId(0)))
+            && let Some(bucket) = self.buckets.get(&bucket_ref(item, BucketId(0)))
         {
             let earmarked = bucket.gathered(self.context.now.0);
             let needed = lowering.units;
@@ -173,7 +172,7 @@ impl Ledger {
         }
         if home.deleting.is_some() {
             let name = found.record.name.clone();
-            let held = self.held_known(key);
+            let held = self.held_known(item);
             duties.push(Duty::Delete { item, name, held });
         }
     }

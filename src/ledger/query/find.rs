@@ -8,12 +8,12 @@ use std::ops::Bound;
 use super::audit::{AuditSource, RECOUNT_HOLDS_MAX};
 use crate::collect::CollectTree;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::record::HoldRecord;
 use crate::holds::slot::HoldSlot;
 use crate::{
-    Availability, BucketStock, Found, HoldState, ItemName, Ledger, NameRef, Query, Receipt,
-    ScopeRef, ShardId, StockFacts,
+    Availability, BucketStock, Found, HoldState, ItemName, ItemRef, Ledger, NameRef, Query,
+    Receipt, RecordAddress, ScopeRef, ShardId, StockFacts,
 };
 
 /// The maximum number of results: one more than the largest page, to detect a next page.
@@ -98,7 +98,8 @@ impl Ledger {
         let Some(sequence) = location.sequence else {
             return Some(Found::Receipt(Receipt::Unknown));
         };
-        let hold = self.view_at((location.bucket, location.slot, sequence));
+        let hold =
+            self.view_at(RecordAddress { bucket: location.bucket, slot: location.slot, sequence });
         Some(Found::Receipt(hold.map_or(Receipt::Voided, Receipt::Committed)))
     }
 
@@ -107,7 +108,7 @@ impl Ledger {
         &'a self,
         tenant: &'a str,
         after: Option<&str>,
-    ) -> impl Iterator<Item = (ItemKey, &'a StoredItem)> {
+    ) -> impl Iterator<Item = (ItemRef, &'a StoredItem)> {
         let names = self.names.of_tenant(tenant, after.map_or(Bound::Unbounded, Bound::Excluded));
         names.filter_map(|(_, key)| Some((key, self.items.get(&key)?)))
     }
@@ -126,7 +127,7 @@ impl Ledger {
             .of_tenant(tenant, Bound::Included(first))
             .take_while(|(name, _)| name.starts_with(prefix))
             .filter(|(name, key)| {
-                self.homes().of_item(tenant, key.0) == self.context.shard && after != Some(*name)
+                self.homes().of_item(tenant, key.home) == self.context.shard && after != Some(*name)
             })
             .map(|(name, _)| name.to_owned())
             .take(limit)
@@ -142,7 +143,7 @@ impl Ledger {
         Some((self.availability_with_facts((key, item)), others.collect_tree()))
     }
 
-    fn availability_with_facts(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
+    fn availability_with_facts(&self, (key, item): (ItemRef, &StoredItem)) -> Availability {
         let shipped = self.buckets_of(key).map(Bucket::shipped).fold(0, u64::saturating_add);
         let on_request = self.hall(key).and_then(|hall| hall.free_on_request());
         let facts = StockFacts {
@@ -155,7 +156,7 @@ impl Ledger {
         Availability { facts: Some(facts), ..self.availability((key, item)) }
     }
 
-    fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
+    fn availability(&self, (key, item): (ItemRef, &StoredItem)) -> Availability {
         let now = self.context.now.0;
         let buckets = self.buckets_of(key).map(|bucket| BucketStock {
             bucket: bucket.key.bucket,
@@ -167,7 +168,7 @@ impl Ledger {
             earmarked: bucket.earmarked(now),
         });
         Availability {
-            number: key.1,
+            number: key.item,
             total: item.record.home.as_ref().map(|home| home.total),
             mode: item.record.mode,
             invariant_broken: item.record.invariant_broken,

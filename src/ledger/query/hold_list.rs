@@ -2,10 +2,10 @@
 
 use super::find::HoldFilter;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::slot_of;
 use crate::holds::record::HoldRecord;
-use crate::{Found, HoldId, HoldState, HoldView, Ledger, NameRef};
+use crate::{Found, HoldId, HoldState, HoldView, ItemRef, Ledger, NameRef};
 
 /// The records that one step reads. A sale waits for one step at each of its many turns.
 const STEP_RECORDS: usize = 256;
@@ -61,7 +61,7 @@ impl Ledger {
     /// Reads a whole page.
     pub(super) fn find_holds(
         &self,
-        item: (ItemKey, &StoredItem),
+        item: (ItemRef, &StoredItem),
         wanted: &HoldFilter<'_>,
         after: Option<&HoldId>,
         limit: usize,
@@ -73,7 +73,7 @@ impl Ledger {
 
     fn list_holds(
         &self,
-        (key, item): (ItemKey, &StoredItem),
+        (key, item): (ItemRef, &StoredItem),
         wanted: &HoldFilter<'_>,
         after: Option<&HoldId>,
         limit: usize,

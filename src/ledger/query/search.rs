@@ -7,9 +7,8 @@
 use std::ops::Bound;
 
 use super::find::HoldFilter;
-use crate::holds::item::ItemKey;
 use crate::holds::key::hashes::slot_of;
-use crate::{BucketId, HoldState, HoldView, Ledger, NameRef};
+use crate::{BucketId, HoldState, HoldView, ItemRef, Ledger, NameRef};
 
 /// The work of one step, in records read. The shard waits for the step.
 const STEP_COST_MAX: usize = 4_096;
@@ -130,7 +129,7 @@ impl Ledger {
         tenant: &'a str,
         buyer: Option<&str>,
         first: &str,
-    ) -> Box<dyn Iterator<Item = (&'a str, ItemKey)> + 'a> {
+    ) -> Box<dyn Iterator<Item = (&'a str, ItemRef)> + 'a> {
         let listed = |it| Vec::from_iter(self.context.items_of_buyer(tenant, it).take(SORTED_MAX));
         let Some(keys) = buyer.map(listed).filter(|keys| keys.len() < SORTED_MAX) else {
             return Box::new(self.names.with_book(tenant, Bound::Included(first)));

@@ -4,8 +4,8 @@
 //! is sold out, or whether a bundle's parts are.
 
 use super::catalog::STEP_NAMES;
-use crate::holds::item::{ItemKey, StoredItem};
-use crate::{Ledger, Mode, PauseReason, SoldOutItem};
+use crate::holds::item::StoredItem;
+use crate::{ItemRef, Ledger, Mode, PauseReason, SoldOutItem};
 
 /// The result of one step through a tenant's items.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Ledger {
     }
 
     /// Returns `None` unless the item is at home here, and is empty, closed or paused.
-    pub(super) fn sold_out_entry(&self, key: ItemKey, item: &StoredItem) -> Option<SoldOutItem> {
+    pub(super) fn sold_out_entry(&self, key: ItemRef, item: &StoredItem) -> Option<SoldOutItem> {
         item.record.home.as_ref()?;
         let now = self.context.now.0;
         let closed = item.record.mode == Mode::Closed;
@@ -51,7 +51,7 @@ impl Ledger {
         let empty = item.is_whole() && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
         (empty || closed || paused.is_some()).then(|| SoldOutItem {
             item: item.record.name.item.clone(),
-            number: key.1,
+            number: key.item,
             paused,
             // A dormant bucket may have holds, or stock on its way home.
             may_return: !closed

@@ -57,7 +57,7 @@ impl OptionalIndexes {
         record: &HoldRecord<'_>,
         context: &LedgerContext,
     ) -> ShopShares {
-        let (_, slot, sequence) = at;
+        let RecordAddress { slot, sequence, .. } = at;
         let references = self.is_book.then(|| ReferenceShare::of(at, record, &context.hasher));
         ShopShares {
             indexes: self,
@@ -77,7 +77,7 @@ impl OptionalIndexes {
         record: &HoldRecord<'_>,
         context: &mut LedgerContext,
     ) -> ShipShare {
-        let (bucket, ..) = at;
+        let bucket = at.bucket;
         context.carts.replace(at, CartShare::of(record), CartShare::default(), context.now);
         if self.has_claim_queue {
             context.claims.note(at, Claim::of(record), None);
@@ -107,7 +107,7 @@ impl ShopShares {
         changed: &HoldRecord<'_>,
         context: &mut LedgerContext,
     ) -> BucketShares {
-        let (bucket, ..) = at;
+        let bucket = at.bucket;
         if let Some(wait) = self.wait.filter(|_| changed.status != RecordStatus::Waiting) {
             context.waiting.remove(bucket, wait);
         }
@@ -139,7 +139,7 @@ impl Bucket {
         record: &HoldRecord<'_>,
         context: &mut LedgerContext,
     ) {
-        let (_, slot, sequence) = at;
+        let RecordAddress { slot, sequence, .. } = at;
         self.move_units((slot, sequence), None, UnitShare::of(record).as_ref(), context);
     }
 
@@ -151,7 +151,7 @@ impl Bucket {
         record: &HoldRecord<'_>,
         context: &mut LedgerContext,
     ) {
-        let (_, slot, sequence) = at;
+        let RecordAddress { slot, sequence, .. } = at;
         context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
         if record.awaits_shipment() {
             context.shipping.note(at, record, true);
@@ -181,7 +181,7 @@ impl Bucket {
         after: &BucketShares,
         context: &mut LedgerContext,
     ) {
-        let (_, slot, sequence) = at;
+        let RecordAddress { slot, sequence, .. } = at;
         self.count_shipments(slot, before.sums.shipments, after.shipments);
         self.move_units(
             (slot, sequence),

@@ -14,13 +14,12 @@ mod proof;
 
 use self::proof::ItemProof;
 use crate::format::page::{PageId, PageKind};
-use crate::holds::item::ItemKey;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::OwnedParts;
 use crate::shop::cart::{BundleLine, CartPart, LineSite};
 use crate::shop::order::change::OrderChanges;
 use crate::{
-    HomeRule, Homes, Ledger, PageKey, ROSTER_SHARD, RecordAddress, Settings, ShardId, Turn,
+    HomeRule, Homes, ItemRef, Ledger, PageKey, ROSTER_SHARD, RecordAddress, Settings, ShardId, Turn,
 };
 
 /// The pages that are encoded at a time.
@@ -151,7 +150,7 @@ impl Ledger {
             let copies = record.home.iter_mut().flat_map(|home| &mut home.copies);
             let buckets = record.layout.iter_mut().map(|bucket| &mut bucket.shard);
             for shard in buckets.chain(copies.map(|copy| &mut copy.shard)) {
-                *shard = swap.of((&tenant, key.0), *shard);
+                *shard = swap.of((&tenant, key.home), *shard);
             }
             let records = self.buckets_of(key).flat_map(|bucket| bucket.records());
             let changes: Vec<(RecordAddress, OwnedParts)> =
@@ -166,8 +165,8 @@ impl Ledger {
         let own = self.context.shard;
         for (key, bytes) in self.all_pages() {
             let page = PageId::parse(&key.0)?;
-            let shard_of = |item: ItemKey| {
-                Some(swap.of((&self.items.get(&item)?.record.name.tenant, item.0), own))
+            let shard_of = |item: ItemRef| {
+                Some(swap.of((&self.items.get(&item)?.record.name.tenant, item.home), own))
             };
             let (to, key) = match page.kind {
                 Kind::Item
@@ -176,7 +175,7 @@ impl Ledger {
                 | Kind::Pairs
                 | Kind::Watermarks
                 | Kind::Records
-                | Kind::Section => (shard_of((page.home, page.item))?, key),
+                | Kind::Section => (shard_of(page.item_ref())?, key),
                 Kind::Draw | Kind::Links => {
                     let item = page.item_at_home(own);
                     let to = shard_of(item)?;

@@ -8,12 +8,11 @@ use std::hash::Hash;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::bucket_ref;
 use crate::holds::record::HoldRecord;
 use crate::shop::cart::{BundleLine, CartPart, LineSite};
 use crate::shop::order::change::OrderChanges;
-use crate::{BucketRef, Homes, ItemName, Ledger, ShardId};
+use crate::{BucketRef, Homes, ItemName, ItemRef, Ledger, RecordAddress, ShardId};
 
 /// A hash of one item's counters, receipts, holds, links and draw.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,7 +40,7 @@ impl ItemProof {
 
     fn of(ledgers: &[Ledger], name: &ItemName) -> Option<ItemProof> {
         let home = ledgers.get(usize::from(Homes::among(ledgers).of(name.borrowed()).0))?;
-        let (key, item): (ItemKey, _) = home.named(name.borrowed())?;
+        let (key, item): (ItemRef, _) = home.named(name.borrowed())?;
         let draw = home.draw_named(name.borrowed());
         let facts = (
             (key, item.record.revision, item.record.home.as_ref()?.total, item.adjustments.len()),
@@ -62,7 +61,7 @@ fn add_bucket(ledgers: &[Ledger], shard: ShardId, key: BucketRef, sum: &mut Xxh3
     let bucket = ledger.buckets.get(&key)?;
     let mut bytes = Vec::new();
     (bucket.encode_page(), bucket.stock.sent(), bucket.stock.accepted()).hash(sum);
-    for ((_, slot, sequence), mut record) in bucket.records() {
+    for (RecordAddress { slot, sequence, .. }, mut record) in bucket.records() {
         ledger.id_of(bucket, slot, sequence, record.placed_at).hash(sum);
         let sites = sites_of(&record);
         for LineSite { shard, bucket } in &sites {

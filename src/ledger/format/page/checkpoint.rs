@@ -4,12 +4,13 @@
 //! of all pages is built, and the cost of a step does not grow with the pages before it.
 
 use super::dirty::CutStatus;
+use super::dirty::SegmentPlace;
 use super::value::encode_value_page;
 use super::{PageId, PageKind};
 use crate::holds::bucket::Bucket;
 use crate::holds::bucket::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE};
-use crate::holds::item::{ADJUSTMENTS_PER_PAGE, ItemKey};
-use crate::{BucketId, Ledger, PageKey, Turn};
+use crate::holds::item::ADJUSTMENTS_PER_PAGE;
+use crate::{BucketId, ItemRef, Ledger, PageKey, Turn};
 
 impl Ledger {
     /// Begins a checkpoint into database `turn`. The cut contains the pages changed since that
@@ -54,7 +55,7 @@ impl Ledger {
     /// Encodes a page's current content. Returns `None` if the page does not exist.
     fn encode_page(&self, page: PageId) -> Option<Vec<u8>> {
         let number = u16::try_from(page.number).ok();
-        let item = || self.items.get(&(page.home, page.item));
+        let item = || self.items.get(&page.item_ref());
         let bucket = || self.buckets.get(&page.bucket_ref());
         match page.kind {
             PageKind::Meta => Some(encode_value_page(&self.meta())),
@@ -111,14 +112,14 @@ impl Ledger {
     }
 
     fn page_of_item_after(&self, page: PageId) -> Option<PageId> {
-        let key = (page.home, page.item);
+        let key = page.item_ref();
         self.page_in_item(key, page).or_else(|| self.section_page_after(key, page)).or_else(|| {
             let next = self.items.iter_from(key).find(|next| next.0 > key)?;
             Some(PageId::of_item(PageKind::Item, next.0, 0))
         })
     }
 
-    fn page_in_item(&self, key: ItemKey, page: PageId) -> Option<PageId> {
+    fn page_in_item(&self, key: ItemRef, page: PageId) -> Option<PageId> {
         let item = self.items.get(&key)?;
         if page.kind < PageKind::Item {
             return Some(PageId::of_item(PageKind::Item, key, 0));
@@ -141,7 +142,7 @@ impl Ledger {
     /// Returns the first page of that kind in an item's buckets, after `after`.
     fn page_in_buckets(
         &self,
-        item: ItemKey,
+        item: ItemRef,
         kind: PageKind,
         after: Option<PageId>,
     ) -> Option<PageId> {
@@ -158,7 +159,7 @@ impl Ledger {
         let Ledger { buckets, context, .. } = self;
         loop {
             let next = |from| buckets.key_from(from);
-            let (key, slot, segment) = context.pages.bucket_of_cut(next)?;
+            let SegmentPlace { bucket: key, slot, segment } = context.pages.bucket_of_cut(next)?;
             let bucket = buckets.get_mut(&key);
             let found = bucket.and_then(|it| it.take_pending(slot, segment, context.pages.plan()));
             context.pages.found_in(key, found.map(|(slot, segment, _)| (slot, segment)));

@@ -49,9 +49,16 @@ struct ActiveCut {
     /// Buckets that may have pending record pages.
     buckets: BTreeSet<BucketRef>,
     records: u64,
-    /// The current bucket, slot and segment.
-    at: (BucketRef, u16, u64),
+    at: SegmentPlace,
     records_done: bool,
+}
+
+/// The place of a record page.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SegmentPlace {
+    pub(crate) bucket: BucketRef,
+    pub(crate) slot: u16,
+    pub(crate) segment: u64,
 }
 
 /// The cursor of a whole cut. Listing all pages up front would take too long.
@@ -166,16 +173,16 @@ impl DirtyPages {
     pub(crate) fn bucket_of_cut(
         &mut self,
         next: impl Fn(BucketRef) -> Option<BucketRef>,
-    ) -> Option<(BucketRef, u16, u64)> {
+    ) -> Option<SegmentPlace> {
         let cut = self.cut.as_mut().filter(|cut| !cut.records_done)?;
-        let from = cut.at.0;
+        let from = cut.at.bucket;
         let bucket = match cut.walk {
             Some(_) => next(from),
             None => cut.buckets.range(from..).next().copied(),
         };
         match bucket {
-            Some(bucket) if bucket == cut.at.0 => {}
-            Some(bucket) => cut.at = (bucket, 0, 0),
+            Some(bucket) if bucket == cut.at.bucket => {}
+            Some(bucket) => cut.at = SegmentPlace { bucket, slot: 0, segment: 0 },
             None => {
                 cut.records_done = true;
                 return None;
@@ -188,8 +195,8 @@ impl DirtyPages {
     pub(crate) fn found_in(&mut self, bucket: BucketRef, at: Option<(u16, u64)>) {
         let Some(cut) = &mut self.cut else { return };
         match (at, after(bucket)) {
-            (Some((slot, segment)), _) => cut.at = (bucket, slot, segment),
-            (None, Some(next)) => cut.at = (next, 0, 0),
+            (Some((slot, segment)), _) => cut.at = SegmentPlace { bucket, slot, segment },
+            (None, Some(next)) => cut.at = SegmentPlace { bucket: next, slot: 0, segment: 0 },
             (None, None) => cut.records_done = true,
         }
     }
@@ -210,7 +217,7 @@ impl DirtyPages {
             walk: whole.then(FullScan::default),
             buckets: std::mem::take(&mut self.buckets[turn as usize]),
             records: std::mem::take(&mut self.records[turn as usize]),
-            at: (BucketRef::default(), 0, 0),
+            at: SegmentPlace::default(),
             records_done: false,
         });
         self.epoch = self.epoch.wrapping_add(1).max(1);

@@ -10,13 +10,13 @@ use super::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::holds::bucket::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE, watermark_hash};
 use crate::holds::bucket::watermarks::EMPTY_SLOTS;
 use crate::holds::bucket::{Bucket, PlaceInRegion};
-use crate::holds::item::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, ItemRecord, StoredItem};
+use crate::holds::item::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemRecord, StoredItem};
 use crate::planted::{Fault, planted};
 use crate::shop::seats::plan::SectionRecord;
 use crate::shop::shelf::Shelf;
 use crate::stock::{StockCounters, TransferCounters};
 use crate::{
-    BucketId, BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Rule,
+    BucketId, BucketRef, ItemRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Rule,
     SchemaVersion, Settings, ShardId,
 };
 
@@ -138,14 +138,14 @@ impl PageLoader {
     }
 
     fn load_item(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        let key = (page.home, page.item);
+        let key = page.item_ref();
         if page != PageId::of_item(PageKind::Item, key, 0) {
             return None;
         }
         let record = ItemRecord::decode(body)?;
         // A recreated item may have taken over the name.
         if !record.retired
-            && self.ledger.names.get(&record.name).is_none_or(|bound| bound.1 < key.1)
+            && self.ledger.names.get(&record.name).is_none_or(|bound| bound.item < key.item)
         {
             self.ledger.names.insert(&record.name, key);
         }
@@ -159,7 +159,7 @@ impl PageLoader {
     }
 
     fn load_adjustments(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        let key = (page.home, page.item);
+        let key = page.item_ref();
         if page != PageId::of_item(PageKind::Adjustments, key, page.number) {
             return None;
         }
@@ -211,7 +211,7 @@ impl PageLoader {
             return None;
         }
         let context = &mut self.ledger.context;
-        let item = self.ledger.items.get(&(key.home, key.item));
+        let item = self.ledger.items.get(&key.item_ref());
         bucket.tenant_hash = item.map_or(0, |it| context.tenant_hash(&it.record.name.tenant));
         bucket.digest_share = context.hash(page, |out| bucket.encode(out));
         context.digest.replace(0, bucket.digest_share);
@@ -299,18 +299,21 @@ impl PageLoader {
         ledger.meta_digest_share = hash;
         free_names(ledger);
         for (key, item) in ledger.items.iter() {
-            let home = ledger.homes().of_item(&item.record.name.tenant, key.0);
-            if home == ledger.context.shard && key.1.0 >= meta.next_item {
-                return error(format!("item {} has a number that was never assigned", key.1));
+            let home = ledger.homes().of_item(&item.record.name.tenant, key.home);
+            if home == ledger.context.shard && key.item.0 >= meta.next_item {
+                return error(format!("item {} has a number that was never assigned", key.item));
             }
             if item.record.home.is_some() != (home == ledger.context.shard) {
-                return error(format!("the record of item {} contradicts its home shard", key.1));
+                return error(format!(
+                    "the record of item {} contradicts its home shard",
+                    key.item
+                ));
             }
         }
         ledger.items.iter().for_each(|(key, item)| ledger.context.paused_items.note(key, item));
         let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
         ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
-        let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();
+        let keys: Vec<ItemRef> = ledger.items.iter().map(|(key, _)| key).collect();
         for key in keys {
             ledger.schedule_window_event(key);
         }
@@ -338,7 +341,8 @@ impl PageLoader {
 fn free_names(ledger: &mut Ledger) {
     let Ledger { items, names, .. } = ledger;
     for (key, StoredItem { record, .. }) in items.iter().filter(|(_, it)| it.record.retired) {
-        let older = names.get(&record.name).filter(|it| it.1 < key.1).and_then(|it| items.get(it));
+        let older =
+            names.get(&record.name).filter(|it| it.item < key.item).and_then(|it| items.get(it));
         let took_name = older.is_some_and(|it| it.record.created_at <= record.created_at);
         if took_name && !planted(Fault::OldCopyRegainsName) {
             names.remove(&record.name);
@@ -351,7 +355,7 @@ fn earmark(ledger: &mut Ledger) {
     let Ledger { items, buckets, context, .. } = ledger;
     for bucket in buckets.values_mut() {
         let key = bucket.key;
-        let Some(item) = items.get(&(key.home, key.item)) else { continue };
+        let Some(item) = items.get(&key.item_ref()) else { continue };
         if bucket.has_duties(item) {
             context.unsettled.insert(key);
         }
@@ -366,7 +370,7 @@ fn earmark(ledger: &mut Ledger) {
 fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     let Ledger { items, buckets, .. } = ledger;
     let Some(bucket) = buckets.get_mut(&key) else { return Ok(()) };
-    if !items.contains_key(&(key.home, key.item)) {
+    if !items.contains_key(&key.item_ref()) {
         return error(format!("the bucket {key:?} belongs to no item"));
     }
     let mut held = 0_u64;

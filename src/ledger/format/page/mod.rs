@@ -10,7 +10,7 @@ pub(crate) mod tagged;
 pub(crate) mod value;
 pub(crate) mod varint;
 
-use crate::{BucketId, BucketRef, ItemNumber, PageKey, ShardId};
+use crate::{BucketId, BucketRef, ItemNumber, ItemRef, PageKey, ShardId};
 
 #[cfg(test)]
 pub(crate) const PAGE_BYTES_MAX: usize = 16 << 10;
@@ -98,22 +98,32 @@ impl PageId {
     };
 
     /// Names a page or record of an item.
-    pub(crate) fn of_item(kind: PageKind, item: (ShardId, ItemNumber), number: u64) -> PageId {
-        PageId { kind, home: item.0, item: item.1, bucket: BucketId(0), slot: 0, number }
+    pub(crate) fn of_item(kind: PageKind, item: ItemRef, number: u64) -> PageId {
+        PageId { kind, home: item.home, item: item.item, bucket: BucketId(0), slot: 0, number }
     }
 
     /// Names a page that only an item's `home` has. The number alone names an item that this shard
     /// has numbered. A moved item needs its whole key, because numbers repeat among the shards.
-    pub(crate) fn at_home(kind: PageKind, item: (ShardId, ItemNumber), home: ShardId) -> PageId {
-        match item.0 == home {
-            true => PageId { kind, number: item.1.0, ..PageId::META },
+    pub(crate) fn at_home(kind: PageKind, item: ItemRef, home: ShardId) -> PageId {
+        match item.home == home {
+            true => PageId { kind, number: item.item.0, ..PageId::META },
             false => PageId::of_item(kind, item, 0),
         }
     }
 
     /// Returns the item of such a page.
-    pub(crate) fn item_at_home(&self, home: ShardId) -> (ShardId, ItemNumber) {
-        if self.number == 0 { (self.home, self.item) } else { (home, ItemNumber(self.number)) }
+    pub(crate) fn item_at_home(&self, home: ShardId) -> ItemRef {
+        if self.number == 0 {
+            self.item_ref()
+        } else {
+            ItemRef { home, item: ItemNumber(self.number) }
+        }
+    }
+
+    /// Returns the item that the page belongs to.
+    #[inline]
+    pub(crate) fn item_ref(&self) -> ItemRef {
+        ItemRef { home: self.home, item: self.item }
     }
 
     /// Names a page or record of a bucket.

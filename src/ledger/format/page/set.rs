@@ -36,7 +36,7 @@ impl PageSet {
 
     pub(super) fn contains(&self, page: &PageId) -> bool {
         let Some(flag) = flag_of(page) else { return self.others.contains(page) };
-        self.flags.get(&(page.home, page.item)).is_some_and(|flags| flags & flag != 0)
+        self.flags.get(&page.item_ref()).is_some_and(|flags| flags & flag != 0)
     }
 
     pub(super) fn insert(&mut self, page: PageId) {
@@ -44,10 +44,10 @@ impl PageSet {
             self.others.insert(page);
             return;
         };
-        match self.flags.get_mut(&(page.home, page.item)) {
+        match self.flags.get_mut(&page.item_ref()) {
             Some(flags) if *flags & flag != 0 => return,
             Some(flags) => *flags |= flag,
-            None => self.flags.insert((page.home, page.item), flag),
+            None => self.flags.insert(page.item_ref(), flag),
         }
         self.flagged = self.flagged.saturating_add(1);
     }
@@ -55,7 +55,7 @@ impl PageSet {
     /// Removes a name. Returns whether the set had it.
     pub(super) fn remove(&mut self, page: &PageId) -> bool {
         let Some(flag) = flag_of(page) else { return self.others.remove(page) };
-        let item = (page.home, page.item);
+        let item = page.item_ref();
         let Some(flags) = self.flags.get_mut(&item).filter(|flags| **flags & flag != 0) else {
             return false;
         };
@@ -93,7 +93,10 @@ mod tests {
         let (mut set, mut tree) = (PageSet::default(), BTreeSet::new());
         let kinds = [PageKind::Item, PageKind::Adjustments, PageKind::Bucket, PageKind::Records];
         for _ in 0..5_000 {
-            let item = (ShardId(random.below(2) as u16), ItemNumber(random.below(5) * 30));
+            let item = crate::ItemRef {
+                home: ShardId(random.below(2) as u16),
+                item: ItemNumber(random.below(5) * 30),
+            };
             let page = PageId::of_item(kinds[random.below(4) as usize], item, random.below(2));
             assert_eq!(set.contains(&page), tree.contains(&page));
             match random.below(5) {

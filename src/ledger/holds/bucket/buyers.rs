@@ -6,9 +6,8 @@
 
 use super::Bucket;
 use crate::context::LedgerContext;
-use crate::holds::item::ItemKey;
 use crate::holds::key::hashes::slot_of;
-use crate::{BucketId, BucketRef, ItemNumber, ShardId};
+use crate::{BucketId, BucketRef, ItemNumber, ItemRef, ShardId};
 
 /// A [`LedgerContext::buyer_term`] and a bucket, in 16 bytes.
 pub(crate) type BuyerEntry = (u32, ShardId, ItemNumber, BucketId);
@@ -32,14 +31,14 @@ impl LedgerContext {
         &self,
         tenant: &str,
         buyer: &str,
-    ) -> impl Iterator<Item = ItemKey> {
+    ) -> impl Iterator<Item = ItemRef> {
         let tenant = self.tenant_hash(tenant);
         let slot = slot_of(buyer, self.settings.slots);
         [self.hasher.buyer(buyer), ANY_BUYER].into_iter().flat_map(move |buyer| {
             let term = self.buyer_term(tenant, slot, buyer);
             // No item has the number 0.
             let all = self.buyers.ascending_after((term, ShardId(0), ItemNumber(0), BucketId(0)));
-            all.take_while(move |it| it.0 == term).map(|(_, home, item, _)| (home, item))
+            all.take_while(move |it| it.0 == term).map(|(_, home, item, _)| ItemRef { home, item })
         })
     }
 }

@@ -3,9 +3,8 @@
 use smallvec::SmallVec;
 
 use super::Bucket;
-use crate::BucketRef;
-use crate::holds::item::ItemKey;
 use crate::holds::item::map::ItemMap;
+use crate::{BucketRef, ItemRef};
 
 /// Each item's buckets are sorted. Most items have one.
 #[derive(Debug, Default)]
@@ -13,18 +12,18 @@ pub(crate) struct BucketMap(ItemMap<SmallVec<[Bucket; 1]>>);
 
 impl BucketMap {
     #[inline]
-    pub(crate) fn of_item(&self, item: ItemKey) -> &[Bucket] {
+    pub(crate) fn of_item(&self, item: ItemRef) -> &[Bucket] {
         self.0.get(&item).map(SmallVec::as_slice).unwrap_or_default()
     }
 
     #[inline]
     pub(crate) fn get(&self, key: &BucketRef) -> Option<&Bucket> {
-        self.of_item((key.home, key.item)).iter().find(|bucket| bucket.key.bucket == key.bucket)
+        self.of_item(key.item_ref()).iter().find(|bucket| bucket.key.bucket == key.bucket)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, key: &BucketRef) -> Option<&mut Bucket> {
-        let buckets = self.0.get_mut(&(key.home, key.item))?;
+        let buckets = self.0.get_mut(&key.item_ref())?;
         buckets.iter_mut().find(|bucket| bucket.key.bucket == key.bucket)
     }
 
@@ -34,7 +33,7 @@ impl BucketMap {
 
     /// Adds a bucket, or replaces the one with its key.
     pub(crate) fn insert(&mut self, bucket: Bucket) {
-        let item = (bucket.key.home, bucket.key.item);
+        let item = bucket.key.item_ref();
         let Some(buckets) = self.0.get_mut(&item) else {
             return self.0.insert(item, SmallVec::from_buf([bucket]));
         };
@@ -45,18 +44,18 @@ impl BucketMap {
     }
 
     pub(crate) fn remove(&mut self, key: &BucketRef) -> Option<Bucket> {
-        let buckets = self.0.get_mut(&(key.home, key.item))?;
+        let buckets = self.0.get_mut(&key.item_ref())?;
         let at = buckets.iter().position(|bucket| bucket.key == *key)?;
         let removed = buckets.remove(at);
         if buckets.is_empty() {
-            self.0.remove(&(key.home, key.item));
+            self.0.remove(&key.item_ref());
         }
         Some(removed)
     }
 
     /// Returns the first key from `from` on.
     pub(crate) fn key_from(&self, from: BucketRef) -> Option<BucketRef> {
-        let buckets = self.0.iter_from((from.home, from.item)).flat_map(|(_, buckets)| buckets);
+        let buckets = self.0.iter_from(from.item_ref()).flat_map(|(_, buckets)| buckets);
         buckets.map(|bucket| bucket.key).find(|key| *key >= from)
     }
 

@@ -98,7 +98,9 @@ impl Bucket {
     /// Iterates over all records, by slot and sequence.
     pub(crate) fn records(&self) -> impl Iterator<Item = (RecordAddress, HoldRecord<'_>)> {
         self.holds.slots.iter().flat_map(move |(number, slot)| {
-            slot.records_from(0).map(move |(sequence, it)| ((self.key, number, sequence), it))
+            let address =
+                move |sequence| RecordAddress { bucket: self.key, slot: number, sequence };
+            slot.records_from(0).map(move |(sequence, record)| (address(sequence), record))
         })
     }
 

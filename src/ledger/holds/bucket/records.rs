@@ -5,6 +5,7 @@
 //! shop's features.
 
 use super::{Bucket, Contribution, HOUR_MS};
+use crate::RecordAddress;
 use crate::context::LedgerContext;
 use crate::events::recorder::HoldMark;
 use crate::format::page::{PageId, PageKind};
@@ -35,9 +36,9 @@ impl Bucket {
         let contribution = Contribution::of(&record);
         self.account(Contribution::default(), contribution);
         if let Some(events) = &mut context.events {
-            events.hold((self.key, slot, sequence), None, &record);
+            events.hold(RecordAddress { bucket: self.key, slot, sequence }, None, &record);
         }
-        self.take_seats((self.key, slot, sequence), &record, context);
+        self.take_seats(RecordAddress { bucket: self.key, slot, sequence }, &record, context);
         self.index_record(hashes, sequence, &record, contribution, context);
         sequence
     }
@@ -123,7 +124,7 @@ impl Bucket {
             self.list_buyer(slot, buyer, context);
         }
         self.has_quoted_keys |= record.key.starts_with('"');
-        self.index_for_shop((self.key, slot, sequence), record, context);
+        self.index_for_shop(RecordAddress { bucket: self.key, slot, sequence }, record, context);
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, context);
     }
 
@@ -156,7 +157,7 @@ impl Bucket {
         self.touch(context);
         self.mark(slot, sequence, context);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let at = (self.key, slot, sequence);
+        let at = RecordAddress { bucket: self.key, slot, sequence };
         let indexes = self.optional_indexes();
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
@@ -197,7 +198,7 @@ impl Bucket {
         self.touch(context);
         self.mark(slot, sequence, context);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let at = (self.key, slot, sequence);
+        let at = RecordAddress { bucket: self.key, slot, sequence };
         let indexes = self.optional_indexes();
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;

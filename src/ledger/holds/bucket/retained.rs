@@ -20,12 +20,11 @@ use super::retention::KeptUntil;
 use super::{Bucket, Contribution, HOUR_MS};
 use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
-use crate::holds::item::ItemKey;
 use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::shop::cart::LinePart;
-use crate::{Ledger, OrderBook, Rule};
+use crate::{ItemRef, Ledger, OrderBook, RecordAddress, Rule};
 
 /// The record part of a retained record.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -46,7 +45,7 @@ impl HoldRecord<'_> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetainRule {
     /// The tenant's book, if its orders have all their lines on this shard.
-    book: Option<ItemKey>,
+    book: Option<ItemRef>,
     keeps_all_sales: bool,
     now: u64,
 }
@@ -54,7 +53,7 @@ pub(super) struct RetainRule {
 impl RetainRule {
     /// Returns whether a record that would now be forgotten must be retained.
     pub(super) fn covers(self, bucket: &Bucket, record: &HoldRecord<'_>) -> bool {
-        let is_ordered = |LinePart { cart, .. }| self.book == Some((cart.home, cart.item));
+        let is_ordered = |LinePart { cart, .. }| self.book == Some(cart.item_ref());
         let is_kept = |KeptUntil(until)| self.now < until;
         bucket.keeps_every_key()
             || (self.keeps_all_sales && record.compacted)
@@ -71,7 +70,7 @@ impl RetainRule {
 
 impl Ledger {
     /// Returns `None` if an item retains nothing: it is deleted, or the rules are too old.
-    pub(super) fn retain_rule(&self, item: ItemKey) -> Option<RetainRule> {
+    pub(super) fn retain_rule(&self, item: ItemRef) -> Option<RetainRule> {
         let item = self.live_item(item).filter(|_| self.follows(Rule::SalesAreRetainedAlone))?;
         let book = self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key);
         let book = book.filter(|_| self.keeps_tenants_whole());
@@ -120,7 +119,7 @@ impl Bucket {
     pub(super) fn forget_retained(&mut self, budget: usize, context: &mut LedgerContext) -> usize {
         let retained = self.records().take(budget).filter(|(_, record)| record.is_retained());
         let retained = Vec::from_iter(retained.map(|(at, _)| at));
-        for &(_, slot, sequence) in &retained {
+        for &RecordAddress { slot, sequence, .. } in &retained {
             self.forget(slot, sequence, context);
         }
         retained.len()

@@ -15,13 +15,12 @@ use crate::compact::SmallMap;
 use crate::context::{LedgerContext, reschedule};
 use crate::format::page::{PageId, PageKind};
 use crate::holds::hold::transitions::HoldRef;
-use crate::holds::item::ItemKey;
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::cart::index::CartShare;
 use crate::shop::order::payment::PayBy;
-use crate::{BucketRef, ItemName, Ledger, NameRef, RecordAddress, Rule, UnixMs};
+use crate::{BucketRef, ItemName, ItemRef, Ledger, NameRef, RecordAddress, Rule, UnixMs};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
 #[derive(Debug, Clone, Copy)]
@@ -82,8 +81,8 @@ impl Ledger {
             let Some((_, key)) = first.filter(|first| first.0 <= self.context.now.0) else {
                 return;
             };
-            let retention = self.retention((key.home, key.item));
-            let rule = self.retain_rule((key.home, key.item));
+            let retention = self.retention(key.item_ref());
+            let rule = self.retain_rule(key.item_ref());
             let erased_lines =
                 (retention.retired && self.follows(Rule::ErasedLineTellsOrder)).then(Vec::new);
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
@@ -93,7 +92,7 @@ impl Ledger {
             let over = retention.retired && retention.erase_after <= self.context.now.0;
             let is_empty = bucket.is_forgotten();
             for line in self.context.erased_lines.take().into_iter().flatten() {
-                let item = self.items.get(&(key.home, key.item));
+                let item = self.items.get(&key.item_ref());
                 let name = item.map(|it| it.record.name.item.clone()).unwrap_or_default();
                 self.note_erased_line(&name, &line);
             }
@@ -113,7 +112,7 @@ impl Ledger {
     /// has records.
     pub fn sales_older_than(&self, sold_ms: u64, now: UnixMs) -> u64 {
         let of_bucket = |(_, key): &(u64, BucketRef)| {
-            let retention = self.retention_of((key.home, key.item), sold_ms);
+            let retention = self.retention_of(key.item_ref(), sold_ms);
             let bucket = self.buckets.get(key).filter(|_| !retention.retired)?;
             let is_over = |(hour, _): &(&u64, &u64)| {
                 bucket.end_of(**hour, true, retention, &self.context).is_some_and(|at| at <= now.0)
@@ -143,7 +142,7 @@ impl Ledger {
             let bucket =
                 self.buckets.get(key).filter(|it| it.has_stock() && !it.is_on_tracked_shelf())?;
             let hour = *bucket.holds.unshipped.first_key()?;
-            let key = (key.home, key.item);
+            let key = key.item_ref();
             let item = self.live_item(key).filter(|item| item.ships())?;
             (self.retention_of(key, sold_ms).over(hour, true) <= now.0).then_some(&item.record.name)
         })
@@ -153,7 +152,7 @@ impl Ledger {
     pub(crate) fn has_overdue_shipment(&self) -> bool {
         self.buckets.values().filter(|it| it.is_on_tracked_shelf()).any(|bucket| {
             bucket.holds.unshipped.first_key().is_some_and(|hour| {
-                let retention = self.retention((bucket.key.home, bucket.key.item));
+                let retention = self.retention(bucket.key.item_ref());
                 !retention.retired && retention.over(*hour, true) <= self.now().0
             })
         })
@@ -188,7 +187,7 @@ impl Ledger {
     }
 
     /// Returns the time until which an item keeps a lasting key from the ledger time `since`.
-    pub(crate) fn end_of_key(&self, item: ItemKey, since: u64) -> u64 {
+    pub(crate) fn end_of_key(&self, item: ItemRef, since: u64) -> u64 {
         let retention = self.retention(item);
         Retention { sales_ms: retention.keys_ms, ..retention }.over(since / HOUR_MS, true)
     }
@@ -211,7 +210,10 @@ impl Ledger {
     }
 
     /// Forgets one record that is not live, whatever its hour.
-    pub(crate) fn forget_at(&mut self, (key, slot, sequence): RecordAddress) {
+    pub(crate) fn forget_at(
+        &mut self,
+        RecordAddress { bucket: key, slot, sequence }: RecordAddress,
+    ) {
         if let Some(bucket) = self.buckets.get_mut(&key) {
             bucket.forget(slot, sequence, &mut self.context);
         }
@@ -247,11 +249,11 @@ impl Ledger {
         is_past(kept_ms) || (is_past(shortest_ms) && self.buckets_of(key).any(is_before_records))
     }
 
-    fn retention(&self, item: ItemKey) -> Retention {
+    fn retention(&self, item: ItemRef) -> Retention {
         self.retention_of(item, self.sold_retention_ms())
     }
 
-    fn retention_of(&self, item: ItemKey, sold_ms: u64) -> Retention {
+    fn retention_of(&self, item: ItemRef, sold_ms: u64) -> Retention {
         let settings = &self.context.settings;
         let record = self.items.get(&item).map(|item| &item.record);
         let (lifetime_ms, retired, erase_after) =
@@ -304,7 +306,7 @@ impl Ledger {
     }
 
     fn time_to_forget(&self, key: BucketRef) -> Option<u64> {
-        let retention = self.retention((key.home, key.item));
+        let retention = self.retention(key.item_ref());
         let bucket = self.buckets.get(&key)?;
         let first = |generations: &SmallMap<u64, u64>, compacted| {
             bucket.end_of(*generations.first_key()?, compacted, retention, &self.context)
@@ -322,7 +324,7 @@ impl Ledger {
     /// Removes a deleted item's empty bucket, and the item with its last bucket. Removes
     /// sections and adjustments first, up to `budget` per call. Returns the budget used.
     fn erase_bucket(&mut self, key: BucketRef, budget: usize) -> usize {
-        let item_key: ItemKey = (key.home, key.item);
+        let item_key = key.item_ref();
         let Some(bucket) = self.buckets.get_mut(&key) else { return 0 };
         let mut steps = bucket.erase_sections(budget, &mut self.context);
         if bucket.hall.is_some() {
@@ -349,7 +351,7 @@ impl Ledger {
         steps
     }
 
-    fn first_adjustment(&self, item: ItemKey) -> Option<u64> {
+    fn first_adjustment(&self, item: ItemRef) -> Option<u64> {
         self.items.get(&item)?.adjustments.keys().next().copied()
     }
 }

@@ -25,7 +25,7 @@ impl Ledger {
     /// Finds a bucket whose item is not deleted.
     pub(crate) fn live_bucket(&self, key: BucketRef) -> Checked<&Bucket> {
         // The answer is the same before and after a deleted item's bucket is erased.
-        let bucket = self.live_item((key.home, key.item)).and(self.buckets.get(&key));
+        let bucket = self.live_item(key.item_ref()).and(self.buckets.get(&key));
         bucket.map_or_else(|| refuse(Refusal::NotOwner), Ok)
     }
 

@@ -46,15 +46,16 @@ use serde::{Deserialize, Serialize};
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::grant::KeyLocation;
 use crate::holds::hold::substitutes::is_paid_key;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::{bucket_ref, first_bucket};
-use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::key::hashes::{KeyHashes, owner_position};
 use crate::shop::cart::new_lines::NewLines;
 use crate::shop::cart::{CartRole, UNPLACED_LINE_KEY, WholeLine, is_line_key};
 use crate::validate::{Checked, refuse};
 use crate::{
-    BucketId, BucketPlacement, BucketRef, Command, EndReferred, KeyVerdict, Ledger, NameRef,
-    PlaceOptions, PlaceRef, RecordRefund, Refusal, RegionOrdinal, ScopeRef, Void,
+    BucketId, BucketPlacement, BucketRef, Command, EndReferred, ItemRef, KeyVerdict, Ledger,
+    NameRef, PlaceOptions, PlaceRef, RecordAddress, RecordRefund, Refusal, RegionOrdinal, ScopeRef,
+    Void,
 };
 
 /// A dormant bucket's statement that it has no record of a key, with the units that the key's buyer
@@ -77,11 +78,11 @@ impl StoredItem {
     /// Returns the bucket that a key is routed to. A collapse does not change it.
     fn owner_of(
         &self,
-        item: ItemKey,
+        item: ItemRef,
         region: RegionOrdinal,
         scope: ScopeRef<'_>,
     ) -> BucketPlacement {
-        let (home_shard, item_number) = item;
+        let ItemRef { home: home_shard, item: item_number } = item;
         let region_buckets = || self.record.layout.iter().filter(|it| it.region == region);
         let bucket_count = u16::try_from(region_buckets().count()).unwrap_or(u16::MAX);
         let buyer_or_key = scope.buyer.unwrap_or(scope.key);
@@ -177,7 +178,7 @@ impl Ledger {
     #[inline(never)]
     pub(crate) fn locate_collapsed<'a>(
         &'a self,
-        item_key: ItemKey,
+        item_key: ItemRef,
         item: &'a StoredItem,
         region: RegionOrdinal,
         hashes: KeyHashes,
@@ -366,7 +367,7 @@ fn stays_in_dormant_bucket(place: PlaceRef<'_>, item: &StoredItem, dormant: &Buc
     }
     // An exchange returns units of an older sale in the same command, and so in the same bucket.
     let Some(returned) = &place.options.returns else { return false };
-    let (sale_bucket, _, _) = returned.hold.address();
+    let RecordAddress { bucket: sale_bucket, .. } = returned.hold.address();
     sale_bucket == dormant.key
 }
 

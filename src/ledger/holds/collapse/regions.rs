@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::grant::KeyLocation;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::shop::cart::is_line_key;
-use crate::{Ledger, RegionOrdinal, respelled};
+use crate::{ItemRef, Ledger, RegionOrdinal, respelled};
 
 /// The record part of a referred hold. A hold needs none if it has its bucket's region, and its
 /// referral has counted no units.
@@ -58,7 +58,7 @@ impl Bucket {
             Some(ReferredHold { region, units, .. }) => (region, units),
             None => (self.region, (0, 0)),
         };
-        let item = (self.key.home, self.key.item);
+        let item = self.key.item_ref();
         KeyLocation { item, bucket: self.key, region, referred, slot, sequence: Some(sequence) }
     }
 
@@ -130,7 +130,7 @@ impl Ledger {
 
     /// Returns whether a bucket of the item may have records of several regions.
     #[inline]
-    fn mixes_regions(&self, key: ItemKey) -> bool {
+    fn mixes_regions(&self, key: ItemRef) -> bool {
         let Some(item) = self.items.get(&key) else { return false };
         item.is_collapsed() && item.record.regions.len() > 1
     }

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use super::buyer_limit::check_limit;
 use crate::context::LedgerContext;
 use crate::holds::bucket::{Bucket, PlaceInRegion};
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::record::{EXTENSIONS_MAX, HoldRecord, RecordStatus};
 use crate::planted::{Fault, planted};
 use crate::validate::{Checked, refuse};
 use crate::{
-    BucketRef, Demand, HoldTerms, Ledger, Mode, PauseReason, PlaceRef, Refusal, RegionOrdinal,
-    Rule, ScopeRef, UnixMs, validate,
+    BucketRef, Demand, HoldTerms, ItemRef, Ledger, Mode, PauseReason, PlaceRef, Refusal,
+    RegionOrdinal, Rule, ScopeRef, UnixMs, validate,
 };
 
 /// The bucket and slot that own a placement key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyLocation {
-    pub(crate) item: ItemKey,
+    pub(crate) item: ItemRef,
     pub(crate) bucket: BucketRef,
     pub(crate) region: RegionOrdinal,
     /// The buyer's held and sold units in a dormant bucket (`holds/collapse/mod.rs`).
@@ -35,7 +35,7 @@ impl Bucket {
     #[inline]
     pub(crate) fn location_of(&self, hashes: KeyHashes, known: Option<(u16, u64)>) -> KeyLocation {
         let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
-        let item = (self.key.home, self.key.item);
+        let item = self.key.item_ref();
         let region = self.region;
         KeyLocation { item, bucket: self.key, region, referred: (0, 0), slot, sequence }
     }
@@ -86,7 +86,7 @@ impl Ledger {
         let bucket = self.buckets_of(item_key).find(|bucket| {
             let PlaceInRegion { position: place, buckets: places } = bucket.place;
             bucket.region == region
-                && (owner_position(item_key.1, region, owner, places) == place
+                && (owner_position(item_key.item, region, owner, places) == place
                     || planted(Fault::ForeignBuyer))
         });
         let Some(bucket) = bucket else { return refuse(Refusal::NotOwner) };
@@ -172,8 +172,8 @@ impl Ledger {
             };
             let sold = if planted(Fault::LimitForgetsSales) { 0 } else { sold };
             let left = check_limit(limit, (held, sold), quantity)?;
-            allowance =
-                buyer.map(|b| (buyer_in_region(secret, location.item.1, location.region, b), left));
+            allowance = buyer
+                .map(|b| (buyer_in_region(secret, location.item.item, location.region, b), left));
         }
         Ok(allowance)
     }
@@ -195,7 +195,7 @@ impl Ledger {
 
     /// Returns the refusal for too little stock. Only an item's sole bucket, with no transfers, can
     /// report sold out.
-    fn shortage(&self, item: ItemKey, bucket: &Bucket, free: u64) -> Refusal {
+    fn shortage(&self, item: ItemRef, bucket: &Bucket, free: u64) -> Refusal {
         if let Some(item) = self.items.get(&item)
             && item.record.home.is_some()
             && item.record.layout.len() == 1

@@ -302,7 +302,7 @@ impl Ledger {
             });
             self.set_parts(old, parts.as_ref());
         }
-        let hold = self.view_at((bucket, slot, sequence));
+        let hold = self.view_at(RecordAddress { bucket, slot, sequence });
         hold.map_or(Answer::Settled, |hold| Answer::Hold { hold, replayed: false })
     }
 
@@ -310,7 +310,7 @@ impl Ledger {
     pub(crate) fn cover_need(&mut self, (key, units): (BucketRef, u64)) {
         let counted = self.buckets.get(&key).filter(|bucket| bucket.hall.is_none());
         let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available()));
-        self.take_deficit((key.home, key.item), missing);
+        self.take_deficit(key.item_ref(), missing);
     }
 
     /// Answers the retry of a one-command order whose lines a restore has sold separately.

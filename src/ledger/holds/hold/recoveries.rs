@@ -48,7 +48,7 @@ impl Ledger {
         let step = LOST_NUMBERS.saturating_add(lost_ms);
         self.skip_deleted_revisions(step);
         for entry in self.roll().into_iter().filter(|entry| entry.is_home) {
-            let key = (entry.item.home, entry.item.item);
+            let key = entry.item;
             if let Some(item) = self.touch_item(key) {
                 item.record.revision = item.record.revision.saturating_add(step);
             }
@@ -90,9 +90,9 @@ impl Ledger {
             let end = self.recovery_after(&id)?;
             if (BucketRef { home: id.home, item: id.item, bucket: id.bucket }) != bucket {
                 // The item was lost too, and has been created again.
-                let new = &self.live_item((bucket.home, bucket.item))?.record;
+                let new = &self.live_item(bucket.item_ref())?.record;
                 let is_new = new.created_at > end;
-                let is_gone = self.items.get(&(id.home, id.item)).is_none();
+                let is_gone = self.items.get(&id.item_ref()).is_none();
                 return Some(
                     is_new && is_gone && self.may_have_numbered(new.name.borrowed(), id.home),
                 );
@@ -119,9 +119,8 @@ impl Ledger {
     /// Returns whether an item that allows a deficit has `units` only if some of its holds end.
     #[doc(hidden)]
     pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
-        let key = (item.home, item.item);
-        self.live_item(key).is_some_and(crate::holds::item::StoredItem::is_whole)
-            && self.buckets.get(&first_bucket(key)).is_some_and(|bucket| {
+        self.live_item(item).is_some_and(crate::holds::item::StoredItem::is_whole)
+            && self.buckets.get(&first_bucket(item)).is_some_and(|bucket| {
                 bucket.hall.is_none()
                     && bucket.sellable(self.now().0) < units
                     && units <= bucket.unsold()
@@ -163,7 +162,7 @@ impl Ledger {
     /// Returns the name of a bucket's item, if this shard knows it.
     #[doc(hidden)]
     pub fn name_at(&self, bucket: BucketRef) -> Option<ItemName> {
-        Some(self.live_item((bucket.home, bucket.item))?.record.name.clone())
+        Some(self.live_item(bucket.item_ref())?.record.name.clone())
     }
 
     pub(crate) fn id_of(

@@ -261,7 +261,7 @@ impl Ledger {
         id: HoldId,
         location: KeyLocation,
     ) -> Checked<HoldRef<'_>> {
-        if (id.home, id.item) != location.item {
+        if id.item_ref() != location.item {
             // Only the hold's own shard knows its tenant. See `service/reads/predecessor.rs`.
             return match self.hold(&id, place.name.tenant) {
                 Ok(_) => ReplaceObstacle::OtherItem.refuse(id),
@@ -379,7 +379,7 @@ impl Ledger {
         slot: u16,
         insert: impl FnOnce(&mut Ledger) -> Answer,
     ) -> Answer {
-        let key = succession.at.0;
+        let key = succession.at.bucket;
         let Some(bucket) = self.buckets.get(&key) else {
             return Answer::Refused(Refusal::NotOwner);
         };
@@ -389,12 +389,17 @@ impl Ledger {
         self.take_back(succession.at, returned, |ledger| {
             ledger.end_predecessor(succession, successor);
             let held = insert(ledger);
-            if options.confirm { ledger.sell_at((key, slot, sequence)) } else { held }
+            if options.confirm {
+                ledger.sell_at(RecordAddress { bucket: key, slot, sequence })
+            } else {
+                held
+            }
         })
     }
 
     pub(crate) fn end_predecessor(&mut self, succession: &Succession, successor: HoldId) {
-        let Succession { at: (key, slot, sequence), effect, parts, .. } = succession;
+        let Succession { at: RecordAddress { bucket: key, slot, sequence }, effect, parts, .. } =
+            succession;
         let mut parts = parts.clone();
         let names_successor = self.follows(Rule::PredecessorNamesSuccessor);
         let Ledger { buckets, context, .. } = self;

@@ -169,7 +169,7 @@ impl<'a> RestoredShard<'a> {
     fn id_waits(&self, (id, tenant): (&HoldId, &str), reacquires: bool) -> bool {
         let Ok(hold) = self.ledger.hold(id, tenant) else {
             let book = self.ledger.named(OrderBook::of(tenant));
-            return book.is_some_and(|(key, book)| key == (id.home, id.item) && is_paused(book));
+            return book.is_some_and(|(key, book)| key == id.item_ref() && is_paused(book));
         };
         self.hold_waits(&hold, reacquires)
     }
@@ -198,7 +198,7 @@ impl<'a> RestoredShard<'a> {
         let sites = hold.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
         sites.map(|site| site.bucket).chain([hold.bucket.key]).any(|at| {
             let home = self.ledger.homes().of_item(&hold.item.record.name.tenant, at.home);
-            self.may_show(home, &|it| it.live_item((at.home, at.item)).is_some_and(lasts))
+            self.may_show(home, &|it| it.live_item(at.item_ref()).is_some_and(lasts))
         })
     }
 

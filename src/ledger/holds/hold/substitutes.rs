@@ -133,9 +133,10 @@ impl Ledger {
     /// Removes that note, before the shop's release, edit or void.
     pub(crate) fn forbid_substitute(&mut self, at: RecordAddress) {
         if self.hold_at(at).is_some_and(|hold| self.outlasts_its_end(&hold.record))
-            && let Some(bucket) = self.buckets.get_mut(&at.0)
+            && let Some(bucket) = self.buckets.get_mut(&at.bucket)
         {
-            bucket.update(at.1, at.2, None, &mut self.context, |record| record.note = None);
+            bucket
+                .update(at.slot, at.sequence, None, &mut self.context, |record| record.note = None);
         }
     }
 

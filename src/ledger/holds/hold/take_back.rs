@@ -143,14 +143,14 @@ impl Ledger {
         options: ReturnOptions,
         give_back: impl FnOnce(&mut Ledger) -> Answer,
     ) -> Answer {
-        let shipped = |ledger: &Ledger| ledger.buckets.get(&at.0).map(|it| it.shipped());
+        let shipped = |ledger: &Ledger| ledger.buckets.get(&at.bucket).map(|it| it.shipped());
         let before = shipped(self);
         let answer =
             if options.write_off { self.without_restock(at, give_back) } else { give_back(self) };
         if (options.after_shipment || shipped(self) < before) && !options.write_off {
-            self.outdate_counts((at.0.home, at.0.item));
+            self.outdate_counts(at.bucket.item_ref());
         }
-        self.schedule_forgetting(at.0);
+        self.schedule_forgetting(at.bucket);
         answer
     }
 }

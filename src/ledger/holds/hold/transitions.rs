@@ -8,7 +8,7 @@
 
 use super::grant::KeyLocation;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{
     HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
@@ -47,7 +47,11 @@ impl<'a> HoldRef<'a> {
     }
 
     pub(crate) fn address(&self) -> RecordAddress {
-        (self.location.bucket, self.location.slot, self.sequence)
+        RecordAddress {
+            bucket: self.location.bucket,
+            slot: self.location.slot,
+            sequence: self.sequence,
+        }
     }
 
     pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
@@ -92,7 +96,7 @@ impl Ledger {
         if !self.has_tag(id) {
             return refuse(Refusal::HoldNotFound);
         }
-        let item_key: ItemKey = (id.home, id.item);
+        let item_key = id.item_ref();
         let bucket_key = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
         let Some(item) = self.live_item(item_key) else {
             self.check_shard(self.homes().of_item(tenant, id.home))?;
@@ -118,8 +122,8 @@ impl Ledger {
 
     /// Finds a record, which may be a void, unless its item is deleted.
     pub(crate) fn hold_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
-        let (key, slot, sequence) = at;
-        let item_key = (at.0.home, at.0.item);
+        let RecordAddress { bucket: key, slot, sequence } = at;
+        let item_key = at.bucket.item_ref();
         let item = self.live_item(item_key)?;
         let bucket = self.buckets.get(&key)?;
         let record = bucket.record(slot, sequence)?;
@@ -239,7 +243,9 @@ impl Ledger {
     ) -> Option<()> {
         let note = note.filter(|_| self.follows(Rule::NotesAreStored) && !change.replayed);
         let Ledger { buckets, context, .. } = self;
-        let Transition { at: (key, slot, sequence), operation, effect, .. } = change;
+        let Transition {
+            at: RecordAddress { bucket: key, slot, sequence }, operation, effect, ..
+        } = change;
         let bucket = buckets.get_mut(&key)?;
         let now = context.now.0;
         let summary = bucket.slot(slot).and_then(|records| records.summary(sequence));

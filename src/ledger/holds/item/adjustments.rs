@@ -11,12 +11,13 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
+use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, StoredItem};
 use crate::format::page::varint::{put_bytes, put_u64};
 use crate::format::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::validate::{Checked, check_retry, refuse};
 use crate::{
-    Adjust, Change, ItemName, Ledger, NameRef, Refusal, RegionOrdinal, Rule, ShelfReport, UnixMs,
+    Adjust, Change, ItemName, ItemRef, Ledger, NameRef, Refusal, RegionOrdinal, Rule, ShelfReport,
+    UnixMs,
 };
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
@@ -242,7 +243,7 @@ impl Ledger {
     /// Answers the adjustment as a replay or a conflict if its key has a receipt.
     pub(crate) fn check_adjustment_key(
         &self,
-        key: ItemKey,
+        key: ItemRef,
         item: &StoredItem,
         adjust: &Adjust,
     ) -> Checked<()> {
@@ -256,7 +257,7 @@ impl Ledger {
     /// Stores the receipt of an adjustment or a manual transfer.
     pub(crate) fn remember_adjustment(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         adjust: &Adjust,
         total_before: Option<u64>,
     ) {
@@ -276,7 +277,7 @@ impl Ledger {
     /// Stores a receipt under the caller's key, with the caller's reason.
     pub(crate) fn remember_change(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         (caller_key, reason): (&str, &str),
         change: RecordedChange,
         total_before: Option<u64>,
@@ -311,7 +312,7 @@ impl Ledger {
     /// Writes or forgets the receipt of an adjustment.
     pub(crate) fn set_adjustment(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         number: u64,
         receipt: Option<AdjustmentRecord>,
     ) {
@@ -365,7 +366,7 @@ impl Ledger {
     /// Iterates over an item's oldest adjustments, as far as they are due to be filed at `now`.
     pub(crate) fn due_adjustments(
         &self,
-        key: ItemKey,
+        key: ItemRef,
         UnixMs(now): UnixMs,
     ) -> impl Iterator<Item = (u64, &AdjustmentRecord)> {
         let item = self.live_item(key).filter(|_| self.has_history());
@@ -380,7 +381,7 @@ impl Ledger {
     }
 
     /// Expires an item's oldest receipts and trims its history, within the entry's budget.
-    pub(crate) fn forget_adjustments(&mut self, key: ItemKey) {
+    pub(crate) fn forget_adjustments(&mut self, key: ItemRef) {
         let Some(item) = self.items.get(&key) else { return };
         let budget = self.context.budget.forgotten_adjustments as usize;
         let retention_ms = self.context.settings.receipt_retention_ms;

@@ -15,7 +15,7 @@ impl Ledger {
     /// Returns the command that brings the copy on `shard` up to date. Returns `None` unless this
     /// is the home shard and the item has a bucket on `shard`.
     pub(crate) fn desired_copy(&self, item: ItemRef, shard: ShardId) -> Option<Configure> {
-        let found = self.live_item((item.home, item.item))?;
+        let found = self.live_item(item)?;
         let home = found.record.home.as_ref()?;
         home.copies.iter().find(|copy| copy.shard == shard)?;
         Some(found.record.to_configure(item, home.config))

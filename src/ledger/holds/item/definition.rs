@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ItemKey, ItemRecord, StoredItem};
+use super::{ItemRecord, StoredItem};
 use crate::compact::SmallMap;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::bucket::Bucket;
-use crate::{BucketRef, ItemNumber, ItemSettings, Ledger, SchemaVersion, UnixMs};
+use crate::{BucketRef, ItemNumber, ItemRef, ItemSettings, Ledger, SchemaVersion, UnixMs};
 
 /// The region of an item that names none.
 pub const DEFAULT_REGION: &str = "default";
@@ -159,7 +159,7 @@ pub enum Mode {
 impl Ledger {
     /// Replaces an item's definition. Retention may grow, so the timers are reset to match those of
     /// a replica that loads from pages.
-    pub(crate) fn redefine(&mut self, key: ItemKey, definition: &Definition) {
+    pub(crate) fn redefine(&mut self, key: ItemRef, definition: &Definition) {
         let Some(item) = self.items.get_mut(&key) else { return };
         let was_collapsed = item.is_collapsed();
         item.define(definition.clone());
@@ -176,12 +176,14 @@ impl Ledger {
     }
 
     /// Lets a new or changed item share equal values with one of the items just before it.
-    pub(crate) fn share_terms(&mut self, key: ItemKey) {
+    pub(crate) fn share_terms(&mut self, key: ItemRef) {
         const NEIGHBOURS: u64 = 8;
         let Some(item) = self.items.get(&key) else { return };
-        let alike = (key.1.0.saturating_sub(NEIGHBOURS)..key.1.0)
+        let alike = (key.item.0.saturating_sub(NEIGHBOURS)..key.item.0)
             .rev()
-            .filter_map(|number| self.items.get(&(key.0, ItemNumber(number))))
+            .filter_map(|number| {
+                self.items.get(&ItemRef { home: key.home, item: ItemNumber(number) })
+            })
             .find(|other| other.record.definition.terms == item.record.definition.terms);
         let Some(alike) = alike else { return };
         let shared = (Arc::clone(&alike.record.definition.terms), Arc::clone(&alike.rules));
@@ -196,7 +198,7 @@ impl Ledger {
     }
 
     /// Adds an item under its name.
-    pub(crate) fn add_item(&mut self, key: ItemKey, record: ItemRecord) {
+    pub(crate) fn add_item(&mut self, key: ItemRef, record: ItemRecord) {
         let page = PageId::of_item(PageKind::Item, key, 0);
         self.context.pages.touch(page, || None);
         self.names.insert(&record.name, key);
@@ -210,7 +212,7 @@ impl Ledger {
         let key = bucket.key;
         let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
         self.context.pages.touch(page, || None);
-        if let Some(item) = self.items.get(&(key.home, key.item)) {
+        if let Some(item) = self.items.get(&key.item_ref()) {
             bucket.belongs_to(&item.record.name);
             bucket.tenant_hash = self.context.tenant_hash(&item.record.name.tenant);
         }

@@ -5,15 +5,14 @@
 //! held. `DeleteAbort` restores the previous mode through another revision. After the commit, the
 //! home shard's leader repeats `EraseCopy` to each shard until `CopyState::Erased` is logged.
 
-use super::ItemKey;
 use super::lookup::first_bucket;
 use crate::planted::{Fault, planted};
 use crate::validate::{Checked, refuse};
-use crate::{BucketRef, Delete, Ledger, Mode, Refusal, UnixMs};
+use crate::{BucketRef, Delete, ItemRef, Ledger, Mode, Refusal, UnixMs};
 
 impl Ledger {
     /// Finds the deletion in progress and returns the item's previous mode.
-    pub(crate) fn deletion(&self, delete: &Delete) -> Checked<(ItemKey, Mode)> {
+    pub(crate) fn deletion(&self, delete: &Delete) -> Checked<(ItemRef, Mode)> {
         let (key, _, home) = self.item_of_number(&delete.name, delete.item)?;
         match home.deleting {
             Some(mode) => Ok((key, mode)),
@@ -22,13 +21,13 @@ impl Ledger {
     }
 
     /// Returns the units in unexpired holds on this shard, plus those last reported by the copies.
-    pub(crate) fn held_known(&self, key: ItemKey) -> u64 {
+    pub(crate) fn held_known(&self, key: ItemRef) -> u64 {
         let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
         let reported = home.into_iter().flat_map(|home| &home.copies).map(|copy| copy.held);
         reported.fold(self.held_here(key), u64::saturating_add)
     }
 
-    pub(crate) fn check_no_open_holds(&self, key: ItemKey) -> Checked<()> {
+    pub(crate) fn check_no_open_holds(&self, key: ItemRef) -> Checked<()> {
         let held = self.held_here(key);
         if held > 0 && !planted(Fault::DeletesHeld) {
             return refuse(Refusal::OpenHolds { held });
@@ -42,7 +41,7 @@ impl Ledger {
 
     /// Marks an item deleted and frees its name. Later entries erase its records, and after
     /// `erase_after` the item itself.
-    pub(crate) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
+    pub(crate) fn retire_item(&mut self, key: ItemRef, erase_after: UnixMs) {
         self.record_last_revision(key);
         self.erase_draw(key);
         self.erase_links(key);
@@ -62,7 +61,7 @@ impl Ledger {
     }
 
     /// Removes an item that has no buckets left.
-    pub(crate) fn erase_item(&mut self, key: ItemKey) {
+    pub(crate) fn erase_item(&mut self, key: ItemRef) {
         self.touch_item(key);
         self.context.items_with_duties.remove(&key);
         self.context.totals.spread.remove(&key);

@@ -5,7 +5,6 @@
 //! counters cannot tell which, so the item remembers that its quotas have *moved* until the leader
 //! reports them met. That is replicated state, and a new leader continues the work.
 
-use super::ItemKey;
 use super::lookup::first_bucket;
 use crate::{BucketId, ItemRef, ItemView, Ledger, Rule};
 
@@ -23,7 +22,7 @@ impl Ledger {
     /// Returns `None` unless the item is at home here.
     #[doc(hidden)]
     pub fn distribution_of(&self, item: ItemRef) -> Option<Distribution> {
-        let key: ItemKey = (item.home, item.item);
+        let key = item;
         let stored = self.live_item(key)?;
         Some(Distribution {
             item: stored.view(key)?,
@@ -33,7 +32,7 @@ impl Ledger {
     }
 
     /// Asks for a new distribution, after a quota of an item with several regions has changed.
-    pub(crate) fn note_moved_quotas(&mut self, key: ItemKey) {
+    pub(crate) fn note_moved_quotas(&mut self, key: ItemRef) {
         let Some(item) = self.items.get(&key) else { return };
         let has_regions = item.record.regions.len() > 1 && !item.is_collapsed();
         if has_regions

@@ -5,15 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::HomeRecord;
 use super::lookup::bucket_ref;
-use super::{HomeRecord, ItemKey};
 use crate::collect::CollectTree;
 use crate::holds::bucket::Bucket;
 use crate::stock::{StockCounters, sum_of_quotas};
 use crate::validate::{Checked, infeasible, invalid, refuse, require};
 use crate::{
-    BucketId, BucketPlacement, CopyView, ItemSettings, Ledger, Obstacle, Operation, Refusal,
-    RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
+    BucketId, BucketPlacement, CopyView, ItemRef, ItemSettings, Ledger, Obstacle, Operation,
+    Refusal, RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
 };
 
 /// The maximum number of regions, closed ones included. Keeps the item's record within a page.
@@ -56,7 +56,7 @@ impl Ledger {
     /// shard, also registers new copies. Call `touch_item` first.
     pub(crate) fn apply_layout(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         regions: &[RegionInfo],
         layout: Vec<BucketPlacement>,
     ) {

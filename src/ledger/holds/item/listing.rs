@@ -2,7 +2,6 @@
 
 use std::ops::Bound;
 
-use super::ItemKey;
 use crate::{Configure, ItemName, ItemNumber, ItemRef, ItemView, Ledger, Mode, ShardId};
 
 /// The state of one item on this shard.
@@ -27,7 +26,7 @@ impl Ledger {
     /// Finds an item on its home shard by number, including a deleted one that is not yet erased.
     #[doc(hidden)]
     pub fn item_by_number(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
-        self.items.get(&(home, item))?.view((home, item))
+        self.items.get(&ItemRef { home, item })?.view(ItemRef { home, item })
     }
 
     /// Returns up to `steps` items at home here that have several buckets, with their revisions,
@@ -37,7 +36,7 @@ impl Ledger {
         let mut keys = self.context.totals.spread.range((after, Bound::Unbounded)).copied();
         let mut found = Vec::new();
         let mut last = None;
-        for key @ (home, item) in keys.by_ref().take(steps) {
+        for key @ ItemRef { home, item } in keys.by_ref().take(steps) {
             last = Some(key);
             let revision = self.items.get(&key).map(|stored| stored.record.revision);
             found.extend(revision.map(|revision| (ItemRef { home, item }, revision)));
@@ -50,7 +49,7 @@ impl Ledger {
         let living = self.items.iter().filter(|(_, item)| !item.record.retired);
         let entry = living.map(|(key, item)| ItemSummary {
             name: item.record.name.clone(),
-            item: ItemRef { home: key.0, item: key.1 },
+            item: ItemRef { home: key.home, item: key.item },
             is_home: item.record.home.is_some(),
             revision: item.record.revision,
             mode: item.record.mode,
@@ -63,7 +62,7 @@ impl Ledger {
     /// Recovery uses it when the home shard has lost the item.
     #[doc(hidden)]
     pub fn copy_pause(&self, item: ItemRef) -> Option<Configure> {
-        let record = &self.items.get(&(item.home, item.item))?.record;
+        let record = &self.items.get(&item)?.record;
         (record.home.is_none() && !record.retired).then(|| Configure {
             mode: Mode::Paused,
             ..record.to_configure(item, record.revision.saturating_add(1))
@@ -74,4 +73,4 @@ impl Ledger {
 /// A position in a scan of a shard's items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 // Released: its public shape is fixed.
-pub struct ItemCursor(Option<ItemKey>);
+pub struct ItemCursor(Option<ItemRef>);

@@ -7,13 +7,13 @@
 
 use super::adjustments::RecordedChange;
 use super::lookup::first_bucket;
-use super::{AdjustmentRecord, ItemKey, Lowering};
+use super::{AdjustmentRecord, Lowering};
 use crate::validate::{Checked, refuse};
-use crate::{Adjust, Ledger, LowerBegin, LowerEnd, Refusal, UnixMs};
+use crate::{Adjust, ItemRef, Ledger, LowerBegin, LowerEnd, Refusal, UnixMs};
 
 impl Ledger {
     /// Sets or clears the lowering in progress and bucket 0's earmark.
-    pub(crate) fn set_lowering(&mut self, key: ItemKey, lowering: Option<Lowering>) {
+    pub(crate) fn set_lowering(&mut self, key: ItemRef, lowering: Option<Lowering>) {
         let units = lowering.as_ref().map_or(0, |lowering| lowering.units);
         if let Some(item) = self.touch_item(key) {
             item.revise();
@@ -27,7 +27,7 @@ impl Ledger {
     }
 
     /// Finds the lowering in progress. Answers as a replay if its key has already committed.
-    pub(crate) fn lowering(&self, end: &LowerEnd) -> Checked<(ItemKey, &Lowering)> {
+    pub(crate) fn lowering(&self, end: &LowerEnd) -> Checked<(ItemRef, &Lowering)> {
         let (key, item, home) = self.item_of_number(&end.name, end.item)?;
         if item.keys.contains_key(&end.key) {
             return self.item_unchanged(key);

@@ -1,8 +1,7 @@
 //! An ordered map by item, with lookups in constant time.
 
-use super::ItemKey;
 use crate::compact::{SmallMap, SparseArray};
-use crate::{ItemNumber, ShardId};
+use crate::{ItemNumber, ItemRef, ShardId};
 
 #[derive(Debug)]
 pub(crate) struct ItemMap<T> {
@@ -23,40 +22,40 @@ impl<T> ItemMap<T> {
     }
 
     #[inline]
-    pub(crate) fn get(&self, (home, item): &ItemKey) -> Option<&T> {
+    pub(crate) fn get(&self, ItemRef { home, item }: &ItemRef) -> Option<&T> {
         self.homes.get(home)?.get(item.0)
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, (home, item): &ItemKey) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, ItemRef { home, item }: &ItemRef) -> Option<&mut T> {
         self.homes.get_mut(home)?.get_mut(item.0)
     }
 
-    pub(crate) fn contains_key(&self, key: &ItemKey) -> bool {
+    pub(crate) fn contains_key(&self, key: &ItemRef) -> bool {
         self.get(key).is_some()
     }
 
-    pub(crate) fn insert(&mut self, (home, item): ItemKey, value: T) {
+    pub(crate) fn insert(&mut self, ItemRef { home, item }: ItemRef, value: T) {
         if self.homes.or_default(home).insert(item.0, value).is_none() {
             self.len = self.len.saturating_add(1);
         }
     }
 
-    pub(crate) fn remove(&mut self, (home, item): &ItemKey) -> Option<T> {
+    pub(crate) fn remove(&mut self, ItemRef { home, item }: &ItemRef) -> Option<T> {
         let removed = self.homes.get_mut(home)?.remove(item.0)?;
         self.len = self.len.saturating_sub(1);
         Some(removed)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (ItemKey, &T)> {
-        self.iter_from(ItemKey::default())
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ItemRef, &T)> {
+        self.iter_from(ItemRef::default())
     }
 
     /// Iterates over the items from `from` on.
-    pub(crate) fn iter_from(&self, from: ItemKey) -> impl Iterator<Item = (ItemKey, &T)> {
-        self.homes.range(from.0..).flat_map(move |(home, items)| {
-            let items = items.iter_from(if *home == from.0 { from.1.0 } else { 0 });
-            items.map(|(number, value)| ((*home, ItemNumber(number)), value))
+    pub(crate) fn iter_from(&self, from: ItemRef) -> impl Iterator<Item = (ItemRef, &T)> {
+        self.homes.range(from.home..).flat_map(move |(home, items)| {
+            let items = items.iter_from(if *home == from.home { from.item.0 } else { 0 });
+            items.map(|(number, value)| (ItemRef { home: *home, item: ItemNumber(number) }, value))
         })
     }
 

@@ -34,12 +34,9 @@ use crate::holds::bucket::PlaceInRegion;
 use crate::holds::record::RuleSet;
 use crate::stock::RegionFloor;
 use crate::{
-    BucketId, BucketPlacement, Configure, CopyView, Definition, ItemName, ItemNumber, ItemRef,
-    ItemView, LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
+    BucketId, BucketPlacement, Configure, CopyView, Definition, ItemName, ItemRef, ItemView,
+    LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, UnixMs,
 };
-
-/// Identifies an item across the cluster.
-pub(crate) type ItemKey = (ShardId, ItemNumber);
 
 pub(crate) const ADJUSTMENTS_PER_PAGE: u64 = 16;
 
@@ -246,12 +243,12 @@ impl StoredItem {
     }
 
     /// Returns the view for callers, or `None` on a copy.
-    pub(crate) fn view(&self, key: ItemKey) -> Option<ItemView> {
+    pub(crate) fn view(&self, key: ItemRef) -> Option<ItemView> {
         let home = self.record.home.as_ref()?;
         Some(ItemView {
             name: self.record.name.clone(),
-            number: key.1,
-            home: key.0,
+            number: key.item,
+            home: key.home,
             total: home.total,
             revision: self.record.revision,
             mode: self.record.mode,

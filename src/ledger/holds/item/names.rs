@@ -6,15 +6,14 @@ use std::ops::Bound;
 use siphasher::sip::SipHasher13;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::ItemKey;
 use crate::compact::SmallMap;
 use crate::holds::slot::table::{ProbeTable, TableEntry};
-use crate::{ItemName, ItemNumber, NameRef, OrderBook, Settings, ShardId};
+use crate::{ItemName, ItemNumber, ItemRef, NameRef, OrderBook, Settings, ShardId};
 
 /// Invariant: `tenants` and `hashed` list the same items.
 #[derive(Debug)]
 pub(crate) struct ItemNames {
-    tenants: BTreeMap<Box<str>, SmallMap<Box<str>, ItemKey>>,
+    tenants: BTreeMap<Box<str>, SmallMap<Box<str>, ItemRef>>,
     hashed: ProbeTable<HashedName>,
     /// Derived from the cluster's secret, so callers cannot force collisions.
     seed: u64,
@@ -57,7 +56,7 @@ impl ItemNames {
     }
 
     /// Looks a name up in the ordered index. `Ledger::named` is faster.
-    pub(crate) fn get(&self, name: &ItemName) -> Option<&ItemKey> {
+    pub(crate) fn get(&self, name: &ItemName) -> Option<&ItemRef> {
         self.tenants.get(name.tenant.as_str())?.get(name.item.as_str())
     }
 
@@ -74,13 +73,13 @@ impl ItemNames {
 
     /// Iterates over the items whose names have this hash.
     #[inline]
-    pub(crate) fn candidates(&self, hash: u32) -> impl Iterator<Item = ItemKey> {
+    pub(crate) fn candidates(&self, hash: u32) -> impl Iterator<Item = ItemRef> {
         let found = self.hashed.candidates(hash).filter(move |entry| entry.hash == hash);
-        found.map(|entry| (entry.home, entry.item))
+        found.map(|entry| ItemRef { home: entry.home, item: entry.item })
     }
 
     /// Gives a name to an item, and takes it from any other.
-    pub(crate) fn insert(&mut self, name: &ItemName, key: ItemKey) {
+    pub(crate) fn insert(&mut self, name: &ItemName, key: ItemRef) {
         let items = self.tenants.entry(name.tenant.as_str().into()).or_default();
         if let Some(previous) = items.insert(name.item.as_str().into(), key) {
             self.remove_hashed(name, previous);
@@ -103,7 +102,7 @@ impl ItemNames {
         &'a self,
         tenant: &str,
         from: Bound<&str>,
-    ) -> impl Iterator<Item = (&'a str, ItemKey)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a str, ItemRef)> + use<'a> {
         self.with_book(tenant, from).filter(|(name, _)| !OrderBook::is_named(name))
     }
 
@@ -112,7 +111,7 @@ impl ItemNames {
         &'a self,
         tenant: &str,
         from: Bound<&str>,
-    ) -> impl Iterator<Item = (&'a str, ItemKey)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a str, ItemRef)> + use<'a> {
         let names = (from.map(Box::<str>::from), Bound::Unbounded);
         let items = self.tenants.get(tenant).map(|items| items.range(names));
         items.into_iter().flatten().map(|(name, key)| (&**name, *key))
@@ -132,15 +131,15 @@ impl ItemNames {
         self.tenants.keys().map(|tenant| &**tenant)
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &ItemKey> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &ItemRef> {
         self.tenants.values().flat_map(SmallMap::values)
     }
 
-    fn entry(&self, name: &ItemName, (home, item): ItemKey) -> HashedName {
+    fn entry(&self, name: &ItemName, ItemRef { home, item }: ItemRef) -> HashedName {
         HashedName { hash: self.hash(name.borrowed()), home, item }
     }
 
-    fn remove_hashed(&mut self, name: &ItemName, key: ItemKey) {
+    fn remove_hashed(&mut self, name: &ItemName, key: ItemRef) {
         let entry = self.entry(name, key);
         if let Some(position) = self.hashed.find(entry.hash, |other| *other == entry) {
             self.hashed.remove(position);

@@ -8,15 +8,15 @@ use std::ops::Bound;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{ItemKey, StoredItem};
-use crate::{ItemName, Ledger, Mode, NameRef, Rule, UnixMs};
+use super::StoredItem;
+use crate::{ItemName, ItemRef, Ledger, Mode, NameRef, Rule, UnixMs};
 
 /// The items at home that [`StoredItem::has_first_pause`], by tenant hash and age. Derived.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct PausedItems(BTreeSet<(u64, UnixMs, ItemKey)>);
+pub(crate) struct PausedItems(BTreeSet<(u64, UnixMs, ItemRef)>);
 
 impl PausedItems {
-    pub(crate) fn note(&mut self, key: ItemKey, item @ StoredItem { record, .. }: &StoredItem) {
+    pub(crate) fn note(&mut self, key: ItemRef, item @ StoredItem { record, .. }: &StoredItem) {
         let entry = (xxh3_64(record.name.tenant.as_bytes()), record.created_at, key);
         if item.has_first_pause() && record.home.is_some() && !record.retired {
             self.0.insert(entry);
@@ -76,7 +76,7 @@ impl Ledger {
     /// Returns whether the recovery's pause lasts on any of a tenant's items that are at home here.
     pub fn tenant_awaits_reopening(&self, tenant: &str) -> bool {
         let hash = xxh3_64(tenant.as_bytes());
-        let paused = self.context.paused_items.0.range((hash, UnixMs(0), ItemKey::default())..);
+        let paused = self.context.paused_items.0.range((hash, UnixMs(0), ItemRef::default())..);
         let old = paused.take_while(|it| it.0 == hash && Some(it.1) <= self.recovered_at());
         old.filter_map(|it| self.live_item(it.2)).any(|it| it.record.name.tenant == tenant)
     }

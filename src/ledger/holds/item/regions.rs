@@ -1,15 +1,15 @@
 //! Applies changes of quotas and floors to an item's regions and buckets on this shard.
 //! `stock/quota.rs` and `stock/floor.rs` have the rules.
 
+use super::RegionRecord;
 use super::lookup::bucket_ref;
-use super::{ItemKey, RegionRecord};
 use crate::stock::RegionFloor;
-use crate::{BucketRef, Ledger, RegionInfo, RegionOrdinal};
+use crate::{BucketRef, ItemRef, Ledger, RegionInfo, RegionOrdinal};
 
 impl Ledger {
     /// Adds or updates a region of a touched item. A change of the floor reaches the region's first
     /// bucket, if that is on this shard.
-    pub(super) fn set_region(&mut self, key: ItemKey, info: &RegionInfo) {
+    pub(super) fn set_region(&mut self, key: ItemRef, info: &RegionInfo) {
         let Ledger { items, buckets, context, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
         let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
@@ -37,7 +37,7 @@ impl Ledger {
         ordinal: RegionOrdinal,
         floor: u64,
     ) -> u64 {
-        let key = (bucket.home, bucket.item);
+        let key = bucket.item_ref();
         let owed = self.items.get(&key).map_or(0, |item| item.floor_owed(bucket.bucket, ordinal));
         if owed == 0 || floor == 0 {
             return floor;
@@ -49,7 +49,7 @@ impl Ledger {
 
     /// Lowers the quotas of a spread item to its total, and each floor to its quota. A region may
     /// have written off units that it had borrowed. The item must be touched.
-    pub(crate) fn fit_quotas(&mut self, key: ItemKey) {
+    pub(crate) fn fit_quotas(&mut self, key: ItemRef) {
         let item = self.items.get_mut(&key).filter(|item| item.record.layout.len() > 1);
         let Some(item) = item else { return };
         let Some(home) = &mut item.record.home else { return };
@@ -73,7 +73,7 @@ impl Ledger {
 
     /// Ends a touched item's floors on this shard, at its collapse. Its dormant buckets then begin
     /// to send their stock.
-    pub(super) fn end_floors(&mut self, key: ItemKey) {
+    pub(super) fn end_floors(&mut self, key: ItemRef) {
         if let Some(item) = self.items.get_mut(&key) {
             for region in &mut item.record.regions {
                 region.floor = RegionFloor::default();

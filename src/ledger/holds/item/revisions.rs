@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ItemKey, ItemRecord};
+use super::ItemRecord;
 use crate::holds::key::hashes::item_region_hash;
-use crate::{ItemName, Ledger, Rule};
+use crate::{ItemName, ItemRef, Ledger, Rule};
 
 /// Deleted names that are tracked one by one. At 18 bytes each they fit one page.
 const NAMES_MAX: usize = 512;
@@ -63,7 +63,7 @@ impl Ledger {
     /// Creates the page.
     pub(crate) fn start_tracking_revisions(&mut self) {
         let created = self.next_item.saturating_sub(1);
-        let live = self.names.values().filter(|key| key.0 == self.context.shard).count() as u64;
+        let live = self.names.values().filter(|key| key.home == self.context.shard).count() as u64;
         let last = if created > live { UNRECORDED_REVISION } else { 0 };
         self.revisions.update(&mut self.context, |revisions| revisions.unlisted = last);
     }
@@ -84,7 +84,7 @@ impl Ledger {
     }
 
     /// Records the revision of an item that is being deleted on its home shard.
-    pub(crate) fn record_last_revision(&mut self, key: ItemKey) {
+    pub(crate) fn record_last_revision(&mut self, key: ItemRef) {
         let is_tracked = self.follows(Rule::RevisionsOutliveDeletion);
         let Some(item) = self.items.get(&key).filter(|it| is_tracked && it.record.home.is_some())
         else {

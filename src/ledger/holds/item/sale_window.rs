@@ -3,9 +3,9 @@
 //! Ledger time advances only with entries. The leader proposes one when a timer is due, so a sale
 //! on an idle shard opens on time.
 
-use super::{ItemKey, StoredItem};
+use super::StoredItem;
 use crate::context::reschedule;
-use crate::{Ledger, UnixMs};
+use crate::{ItemRef, Ledger, UnixMs};
 
 impl StoredItem {
     /// Returns the next moment after `now` at which its sale opens or closes.
@@ -23,7 +23,7 @@ impl Ledger {
     }
 
     /// Sets an item's timer to the next start or end of its sale.
-    pub(crate) fn schedule_window_event(&mut self, key: ItemKey) {
+    pub(crate) fn schedule_window_event(&mut self, key: ItemRef) {
         let Ledger { items, context, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
         let next = item.next_window_event(context.now);

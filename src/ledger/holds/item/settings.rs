@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ItemKey, StoredItem};
+use super::StoredItem;
 use crate::cluster::capacity::SOLD_RETENTION_MS_MAX;
 use crate::shop::cart::BundlePart;
 use crate::shop::draw::DrawRules;
 use crate::shop::order::PAYMENT_MS_MAX;
 use crate::validate::{Checked, require};
-use crate::{Define, Ledger, WaitingRules};
+use crate::{Define, ItemRef, Ledger, WaitingRules};
 
 /// An item's optional features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ impl Ledger {
     pub(crate) fn check_settings(
         &self,
         define: &Define,
-        existing: Option<(ItemKey, &StoredItem)>,
+        existing: Option<(ItemRef, &StoredItem)>,
         buckets: usize,
     ) -> Checked<()> {
         let definition = &define.definition;

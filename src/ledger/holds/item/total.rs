@@ -1,8 +1,8 @@
 //! Changes an item's total on its home shard. The commands decide what is allowed.
 
+use super::HomeRecord;
 use super::lookup::first_bucket;
-use super::{HomeRecord, ItemKey};
-use crate::{Ledger, Rule};
+use crate::{ItemRef, Ledger, Rule};
 
 /// A checked change of an item's total.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ impl HomeRecord {
 impl Ledger {
     /// Changes the total, bucket 0 and the region's quota together. At most one of `raise` and
     /// `lower` may be above zero. Returns the previous total.
-    pub(crate) fn shift_total(&mut self, key: ItemKey, delta: TotalDelta) -> Option<u64> {
+    pub(crate) fn shift_total(&mut self, key: ItemRef, delta: TotalDelta) -> Option<u64> {
         let TotalDelta { raise, lower, .. } = delta;
         let is_no_op = raise == 0 && lower == 0;
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {

@@ -7,12 +7,40 @@ pub(crate) mod encoding;
 pub(crate) mod parts;
 pub(crate) mod summary;
 
+use serde::{Deserialize, Serialize};
+
 use self::encoding::OperationReceipts;
 use self::parts::RecordParts;
 use crate::{BucketRef, HoldRules, HoldState, ReturnOptions};
 
-/// A record's bucket, slot and sequence.
-pub type RecordAddress = (BucketRef, u16, u64);
+/// The place of a hold's record.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(from = "StoredAddress", into = "StoredAddress")]
+#[non_exhaustive]
+pub struct RecordAddress {
+    pub bucket: BucketRef,
+    /// The part of the bucket that the buyer, or else the key, selects.
+    pub slot: u16,
+    /// The record's number in its slot.
+    pub sequence: u64,
+}
+
+/// A [`RecordAddress`] in the log, which has no names for these fields.
+type StoredAddress = (BucketRef, u16, u64);
+
+impl From<StoredAddress> for RecordAddress {
+    fn from((bucket, slot, sequence): StoredAddress) -> RecordAddress {
+        RecordAddress { bucket, slot, sequence }
+    }
+}
+
+impl From<RecordAddress> for StoredAddress {
+    fn from(at: RecordAddress) -> StoredAddress {
+        (at.bucket, at.slot, at.sequence)
+    }
+}
 
 /// The maximum number of operation receipts per hold.
 pub(crate) const OPERATIONS_MAX: usize = 40;

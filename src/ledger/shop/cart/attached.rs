@@ -135,7 +135,7 @@ impl Ledger {
             let buyer = cart.buyer.as_deref().unwrap_or_default();
             lines.extend(cart.sites().enumerate().filter_map(|(number, site)| {
                 let at = self.locate_line_key(site, buyer, keys.nth(number))?;
-                attached((at.bucket, at.slot, at.sequence?))
+                attached(RecordAddress { bucket: at.bucket, slot: at.slot, sequence: at.sequence? })
             }));
         }
         cart.facts.get_or_insert_default().lines = Some(lines);

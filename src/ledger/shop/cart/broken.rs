@@ -62,7 +62,7 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
                     broken.extend(inspect(ledgers, &cart).map(|found| (cart.id, found)));
                 }
             } else if let Some(lost) =
-                lost_hold(ledgers, None, (tenant, part.cart.address().0), part.latest)
+                lost_hold(ledgers, None, (tenant, part.cart.address().bucket), part.latest)
             {
                 let number = record.key.split_once(KEY_SEPARATOR).and_then(|it| it.1.parse().ok());
                 let orphans =
@@ -90,7 +90,7 @@ fn is_lost(ledgers: Shards<'_>, (tenant, bucket): (&str, BucketRef), latest: Uni
         let is_erased = it.context.shard == it.homes().of_item(tenant, bucket.home)
             && bucket.item.0 < it.next_item;
         let is_deleted =
-            it.items.get(&(bucket.home, bucket.item)).map_or(is_erased, |item| item.record.retired);
+            it.items.get(&bucket.item_ref()).map_or(is_erased, |item| item.record.retired);
         let kept_until = latest.0.saturating_add(it.context.settings.receipt_retention_ms);
         is_deleted || (it.buckets.contains_key(&bucket) && it.now().0 >= kept_until)
     })
@@ -125,7 +125,7 @@ fn lost_hold(
     latest: UnixMs,
 ) -> Option<CartHold> {
     is_lost(Shards::Offline(ledgers), (tenant, bucket), latest).then(|| {
-        let item = ledgers.iter().find_map(|ledger| ledger.items.get(&(bucket.home, bucket.item)));
+        let item = ledgers.iter().find_map(|ledger| ledger.items.get(&bucket.item_ref()));
         let item = item.map(|item| item.record.name.stock_item().unwrap_or_default().to_owned());
         CartHold { line, item, state: "lost", id: None, quantity: None }
     })

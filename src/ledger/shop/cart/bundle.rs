@@ -14,14 +14,14 @@ use super::{CartPart, CartRole, LINES_MAX, LineSite};
 use crate::format::page::tagged::is_default;
 use crate::format::page::value;
 use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
-use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::order::distant::{DistantLines, SeenTotals};
 use crate::validate::{Checked, invalid, is_wide_name, refuse, require};
-use crate::{Answer, Define, HoldView, ItemSettings, Ledger, NameRef, PlaceRef, Refusal};
+use crate::{Answer, Define, HoldView, ItemRef, ItemSettings, Ledger, NameRef, PlaceRef, Refusal};
 
 /// The most units of one part in one unit of a bundle. A record stores that number in five bytes.
 pub const PART_UNITS_MAX: u64 = 1_000_000;
@@ -301,7 +301,7 @@ impl Ledger {
     pub(crate) fn check_includes(
         &self,
         define: &Define,
-        existing: Option<(ItemKey, &StoredItem)>,
+        existing: Option<(ItemRef, &StoredItem)>,
     ) -> Checked<()> {
         let settings = &define.definition.settings;
         let was_bundle = existing.is_some_and(|(_, item)| item.is_bundle());

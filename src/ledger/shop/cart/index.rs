@@ -13,13 +13,19 @@ use super::settle::SETTLED_LINES_MAX;
 use crate::holds::bucket::HOUR_MS;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::planted::{Fault, planted};
-use crate::{BucketRef, HoldId, HoldView, Ledger, NameRef, RecordAddress, UnixMs};
+use crate::{BucketRef, HoldId, HoldView, ItemRef, Ledger, NameRef, RecordAddress, UnixMs};
 
 impl HoldId {
     /// Returns the place of the hold's record, whether or not the id is genuine.
     pub(crate) fn address(self) -> RecordAddress {
         let HoldId { home, item, bucket, slot, sequence, .. } = self;
-        (BucketRef { home, item, bucket }, slot, sequence)
+        RecordAddress { bucket: BucketRef { home, item, bucket }, slot, sequence }
+    }
+
+    /// Returns the hold's item.
+    #[inline]
+    pub(crate) fn item_ref(self) -> ItemRef {
+        ItemRef { home: self.home, item: self.item }
     }
 }
 
@@ -83,11 +89,11 @@ impl CartIndex {
             return;
         }
         if let Some(hour) = new.unfinished {
-            let count = self.unfinished.entry((at.0, hour)).or_default();
+            let count = self.unfinished.entry((at.bucket, hour)).or_default();
             *count = count.saturating_add(1);
         }
         if let Some(hour) = old.unfinished
-            && let Entry::Occupied(mut count) = self.unfinished.entry((at.0, hour))
+            && let Entry::Occupied(mut count) = self.unfinished.entry((at.bucket, hour))
         {
             match count.get().saturating_sub(1) {
                 0 => count.remove(),
@@ -132,8 +138,8 @@ impl Ledger {
 
     /// Returns the view of a record, unless it is a voided key.
     pub(crate) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
-        let (key, slot, sequence) = at;
-        let item = self.items.get(&(key.home, key.item))?;
+        let RecordAddress { bucket: key, slot, sequence } = at;
+        let item = self.items.get(&key.item_ref())?;
         let bucket = self.buckets.get(&key)?;
         if self.context.unanswered {
             return (bucket.status(slot, sequence)? != RecordStatus::Voided).then(Box::default);

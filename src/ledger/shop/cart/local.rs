@@ -13,11 +13,13 @@
 
 use super::new_lines::NewLines;
 use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::{bucket_ref, first_bucket};
-use crate::holds::item::{ItemKey, StoredItem};
 use crate::shop::seats::UnitChoice;
 use crate::validate::{Checked, refuse, require};
-use crate::{Answer, BucketId, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal, Rule};
+use crate::{
+    Answer, BucketId, BucketRef, ItemRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal, Rule,
+};
 
 /// The reason why an item keeps a cart from being local.
 #[derive(Debug, Clone, Copy)]
@@ -146,7 +148,7 @@ impl LocalItems<'_> {
 impl StoredItem {
     /// Returns the bucket of a local line in this region.
     #[inline]
-    pub(crate) fn bucket_of_line(&self, key: ItemKey, region: Option<&str>) -> BucketRef {
+    pub(crate) fn bucket_of_line(&self, key: ItemRef, region: Option<&str>) -> BucketRef {
         if self.is_whole() {
             return first_bucket(key);
         }

@@ -299,7 +299,10 @@ impl Ledger {
                 plan,
                 None,
             )?;
-            inserted(self, (plan.location.bucket, plan.location.slot, sequence));
+            inserted(
+                self,
+                RecordAddress { bucket: plan.location.bucket, slot: plan.location.slot, sequence },
+            );
         }
         Some(())
     }

@@ -114,12 +114,12 @@ fn end_of_line(
     at: RecordAddress,
     sold: &BTreeSet<HoldId>,
 ) -> Option<Command> {
-    let record = own.buckets.get(&at.0)?.record(at.1, at.2)?;
+    let record = own.buckets.get(&at.bucket)?.record(at.slot, at.sequence)?;
     let id = own.cart_of_line(at)?;
     let tenant = own.view_at(at)?.name.tenant;
     let cart = ledgers.iter().find_map(|ledger| ledger.hold_view(&id, &tenant));
     let is_sold = sold.contains(&id) || cart.map_or(Some(false), |cart| cart.sells_lines())?;
-    let site = LineSite { shard: own.context.shard, bucket: at.0 };
+    let site = LineSite { shard: own.context.shard, bucket: at.bucket };
     Some(LineRef { site, buyer: record.buyer?.to_owned(), key: record.key.to_owned() }.end(is_sold))
 }
 
@@ -133,7 +133,14 @@ impl Ledger {
     }
 
     fn cart_of_line(&self, at: RecordAddress) -> Option<HoldId> {
-        Some(self.buckets.get(&at.0)?.record(at.1, at.2)?.parts.get::<LinePart>()?.cart)
+        Some(
+            self.buckets
+                .get(&at.bucket)?
+                .record(at.slot, at.sequence)?
+                .parts
+                .get::<LinePart>()?
+                .cart,
+        )
     }
 
     fn apply_now(&mut self, commands: Vec<Command>) -> Vec<Answer> {

@@ -189,7 +189,7 @@ impl Ledger {
     ) -> impl Iterator<Item = &StoredItem> {
         let sites = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
         let local = sites.filter(|site| site.shard == self.context.shard);
-        local.filter_map(|site| self.live_item((site.bucket.home, site.bucket.item)))
+        local.filter_map(|site| self.live_item(site.bucket.item_ref()))
     }
 
     /// Changes a record without leaving a receipt, and answers with its hold.
@@ -216,8 +216,8 @@ impl Ledger {
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) {
         let revision = self.context.index.0;
-        if let Some(bucket) = self.buckets.get_mut(&at.0) {
-            bucket.update_with(at.1, at.2, None, parts, &mut self.context, |record| {
+        if let Some(bucket) = self.buckets.get_mut(&at.bucket) {
+            bucket.update_with(at.slot, at.sequence, None, parts, &mut self.context, |record| {
                 change(record);
                 record.revision = revision;
             });
@@ -226,8 +226,8 @@ impl Ledger {
 
     /// Replaces a record's parts without a new revision, so that the change is no event.
     pub(crate) fn set_parts(&mut self, at: RecordAddress, parts: Option<&OwnedParts>) {
-        if let Some(bucket) = self.buckets.get_mut(&at.0) {
-            bucket.update_with(at.1, at.2, None, parts, &mut self.context, |_| {});
+        if let Some(bucket) = self.buckets.get_mut(&at.bucket) {
+            bucket.update_with(at.slot, at.sequence, None, parts, &mut self.context, |_| {});
         }
     }
 
@@ -250,7 +250,7 @@ impl Ledger {
         buyer: &str,
         key: &str,
     ) -> Option<KeyLocation> {
-        let item = (site.bucket.home, site.bucket.item);
+        let item = site.bucket.item_ref();
         self.live_item(item)?;
         let bucket = self.buckets.get(&site.bucket)?;
         let hashes = self.hashes(Some(buyer), key);

@@ -50,7 +50,7 @@ impl Ledger {
         self.apply_transition(Transition { parts, ..*confirm }, note);
         lines.is_sold = true;
         self.end_lines(&mut lines);
-        self.schedule_forgetting(at.0);
+        self.schedule_forgetting(at.bucket);
         let mut answer = self.answer_at(at, false);
         if let Answer::Hold { hold, .. } = &mut answer {
             self.attach_known_lines(hold, &lines.ended);
@@ -110,7 +110,7 @@ impl Ledger {
     }
 
     fn owes_returns_at(&self, at: RecordAddress) -> bool {
-        let record = || self.buckets.get(&at.0)?.record(at.1, at.2);
+        let record = || self.buckets.get(&at.bucket)?.record(at.slot, at.sequence);
         self.context.carts.owing.contains_key(&at) && record().is_some_and(|it| it.owes_returns())
     }
 
@@ -132,7 +132,7 @@ impl Ledger {
         self.spend_on_lines(local.count())?;
         self.end_lines(&mut lines);
         self.set_parts(at, Some(&lines.finished?));
-        self.schedule_forgetting(at.0);
+        self.schedule_forgetting(at.bucket);
         Some(())
     }
 
@@ -141,13 +141,13 @@ impl Ledger {
         at: RecordAddress,
         is_wanted: impl FnOnce(&HoldRecord<'_>) -> bool,
     ) -> Option<OpenLines> {
-        let bucket = self.buckets.get(&at.0)?;
-        let record = bucket.record(at.1, at.2).filter(is_wanted)?;
+        let bucket = self.buckets.get(&at.bucket)?;
+        let record = bucket.record(at.slot, at.sequence).filter(is_wanted)?;
         let cart = record.parts.get::<CartPart>().filter(|cart| !cart.lines_ended)?;
         let ended = CartProgress { is_gathered: cart.is_gathered, lines_ended: true };
         Some(OpenLines {
             buyer: record.buyer.unwrap_or_default().to_owned(),
-            keys: LineKeys::of(&self.id_of(bucket, at.1, at.2, record.placed_at)),
+            keys: LineKeys::of(&self.id_of(bucket, at.slot, at.sequence, record.placed_at)),
             is_sold: record.confirmed > 0,
             finished: ended.written(record.parts).filter(|_| self.has_all_lines(&cart)),
             sites: cart.terms.sites,

@@ -10,7 +10,7 @@ use super::{BundleRole, CartPart, CartRole, LinePart, WholeLine};
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::KeyHashes;
 use crate::validate::{Checked, require};
-use crate::{Answer, Ledger, PlacePlan, PlaceRef, Refusal, UnixMs};
+use crate::{Answer, Ledger, PlacePlan, PlaceRef, RecordAddress, Refusal, UnixMs};
 
 impl<'a> PlaceRef<'a> {
     /// Returns the lines of a whole cart. Any other placement has none.
@@ -115,9 +115,9 @@ impl Ledger {
         let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
         let gathered = self.is_gathered_at_once(cart, &plan).then_some((&parts, life_ms));
         let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
-        let at = (plan.location.bucket, plan.location.slot, sequence);
+        let at = RecordAddress { bucket: plan.location.bucket, slot: plan.location.slot, sequence };
         let now = self.now().0;
-        let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);
+        let id = self.id_of(self.buckets.get(&at.bucket)?, at.slot, at.sequence, now);
         let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(life_ms)) };
         self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, at| lines.push(at))?;
         Some(match plan.inherited_life() {

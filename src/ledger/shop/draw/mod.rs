@@ -15,7 +15,7 @@ pub use self::number::{DrawKey, NUMBER_RANGE, Numbering};
 pub(crate) use self::pages::DrawPages;
 use self::pages::StoredDraw;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::holds::record::RecordStatus;
 use crate::holds::slot::HoldSlot;
 use crate::validate::{Checked, infeasible, require};
@@ -97,7 +97,7 @@ impl<'a> DrawRef<'a> {
     /// Returns the stock on this shard.
     pub fn stock_here(self) -> DrawStock {
         let total = self.stored.record.home.as_ref().map_or(0, |home| home.total);
-        let buckets = self.ledger.buckets_of((self.item.home, self.item.item));
+        let buckets = self.ledger.buckets_of(self.item);
         let now = self.ledger.now().0;
         buckets.fold(DrawStock { total, held: 0, sold: 0 }, |sum, bucket| DrawStock {
             total: sum.total.saturating_sub(bucket.earmarked(now)),
@@ -180,8 +180,8 @@ impl Ledger {
     }
 
     pub fn draw_named(&self, name: NameRef<'_>) -> Option<DrawRef<'_>> {
-        let ((home, item), stored) = self.named(name)?;
-        self.draw_in(ItemRef { home, item }, stored)
+        let (item, stored) = self.named(name)?;
+        self.draw_in(item, stored)
     }
 
     /// Shows the simulator an item's mark. It is 0 before the value, and on a copy.
@@ -191,7 +191,7 @@ impl Ledger {
     }
 
     pub fn draw_of(&self, item: ItemRef) -> Option<DrawRef<'_>> {
-        self.draw_in(item, self.items.get(&(item.home, item.item))?)
+        self.draw_in(item, self.items.get(&item)?)
     }
 
     fn draw_in<'a>(&'a self, item: ItemRef, stored: &'a StoredItem) -> Option<DrawRef<'a>> {
@@ -202,7 +202,7 @@ impl Ledger {
 
     /// Returns the earlier use of an item's buckets on this shard.
     pub fn use_of(&self, item: ItemRef) -> ItemUse {
-        self.buckets_of((item.home, item.item)).map(Bucket::earlier_use).max().unwrap_or_default()
+        self.buckets_of(item).map(Bucket::earlier_use).max().unwrap_or_default()
     }
 
     /// Checks the draw of a new or changed definition. A draw is added before the sale, and stays.
@@ -210,7 +210,7 @@ impl Ledger {
         &self,
         draw: Option<&DrawRules>,
         definition: &Definition,
-        existing: Option<(ItemKey, &StoredItem)>,
+        existing: Option<(ItemRef, &StoredItem)>,
     ) -> Checked<()> {
         if let Some(current) = existing.and_then(|(_, item)| item.draw_rules()) {
             return if draw == Some(current) {

@@ -9,7 +9,6 @@ use super::number::Numbering;
 use super::{DrawMark, DrawRef, NUMBER_RANGE};
 use crate::format::page::singleton::Singleton;
 use crate::format::page::{PageId, PageKind};
-use crate::holds::item::ItemKey;
 use crate::{ItemRef, Ledger};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -41,13 +40,12 @@ impl DrawPages {
 }
 
 impl Ledger {
-    fn draw_page(&self, ItemRef { home, item }: ItemRef) -> PageId {
-        PageId::at_home(PageKind::Draw, (home, item), self.context.shard)
+    fn draw_page(&self, item: ItemRef) -> PageId {
+        PageId::at_home(PageKind::Draw, item, self.context.shard)
     }
 
     fn draw_on(&self, page: PageId) -> Option<DrawRef<'_>> {
-        let (home, item) = page.item_at_home(self.context.shard);
-        self.draw_of(ItemRef { home, item })
+        self.draw_of(page.item_at_home(self.context.shard))
     }
 
     /// Returns the value and the mark of a draw. A copy has neither.
@@ -79,9 +77,9 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn erase_draw(&mut self, (home, item): ItemKey) {
-        self.context.totals.with_draws.remove(&(home, item));
-        if let Some(draw) = self.draws.0.remove(&self.draw_page(ItemRef { home, item })) {
+    pub(crate) fn erase_draw(&mut self, item: ItemRef) {
+        self.context.totals.with_draws.remove(&item);
+        if let Some(draw) = self.draws.0.remove(&self.draw_page(item)) {
             draw.page.erase(&mut self.context);
         }
     }

@@ -7,11 +7,10 @@ use crate::Ledger;
 use crate::format::page::varint::put_bytes;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::hold::transitions::HoldRef;
-use crate::holds::item::ItemKey;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::LinePart;
 use crate::shop::shelf::shipments::Shipped;
-use crate::{ARCHIVED_RECORDS_MAX, RecordAddress, Rule, UnixMs};
+use crate::{ARCHIVED_RECORDS_MAX, ItemRef, RecordAddress, Rule, UnixMs};
 
 /// The size of the largest row, in bytes. A recall carries it through the log.
 pub(super) const ROW_BYTES_MAX: usize = 128 << 10;
@@ -66,7 +65,7 @@ impl Ledger {
             && !head.has_returned_units();
         let was_here = |LinePart { cart, .. }| {
             !self.follows(Rule::DistantBundleIsFiledAlone)
-                || self.buckets.contains_key(&cart.address().0)
+                || self.buckets.contains_key(&cart.address().bucket)
         };
         let is_orphan = head.parts.get().is_some_and(was_here) && head.has_bundle_parts();
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
@@ -74,7 +73,7 @@ impl Ledger {
 
     /// Returns whether a bundle has a row of its own, so that its absent parts may be filed.
     pub(crate) fn is_filed_alone(&self, bundle: &HoldRecord<'_>) -> bool {
-        let is_distant = |LinePart { cart, .. }| !self.buckets.contains_key(&cart.address().0);
+        let is_distant = |LinePart { cart, .. }| !self.buckets.contains_key(&cart.address().bucket);
         self.follows(Rule::DistantBundleIsFiledAlone)
             && self.has_history()
             && bundle.parts.get().is_some_and(is_distant)
@@ -138,7 +137,7 @@ impl Ledger {
     /// Files an item's due adjustments. Returns `None` if the command has no room for all.
     pub(crate) fn archive_adjustments(
         &mut self,
-        key: ItemKey,
+        key: ItemRef,
         draft: &mut VolumeDraft,
     ) -> Option<()> {
         loop {

@@ -17,7 +17,9 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::RecordStatus;
 use crate::shop::cart::LineRef;
 use crate::shop::paid::WantedRows;
-use crate::{Command, HoldId, HoldView, Ledger, PlaceRef, Receipt, ScopeRef, ShardId, UnixMs};
+use crate::{
+    Command, HoldId, HoldView, Ledger, PlaceRef, Receipt, RecordAddress, ScopeRef, ShardId, UnixMs,
+};
 
 /// Hears of each record that may be filed, and is neither in memory nor among the fetched rows.
 pub(crate) type MissListener<'a> = dyn Fn(HistoryPoint, Sought) + Sync + 'a;
@@ -55,10 +57,16 @@ impl FetchedRows {
     pub fn pick(&mut self, history: HistoryView<'_>, volume: &Volume, wanted: &WantedRows) {
         let terms = history.terms();
         let has_head = |filed: &FiledRecord<'_>| {
-            filed.hold().is_some_and(|(at, head)| wanted.has_head(terms.key_of(at.0, &head), &head))
+            filed
+                .hold()
+                .is_some_and(|(at, head)| wanted.has_head(terms.key_of(at.bucket, &head), &head))
         };
         let has_id = |FiledRecord { name, .. }: &FiledRecord<'_>| {
-            wanted.has_address((name.bucket_ref(), name.slot, name.number))
+            wanted.has_address(RecordAddress {
+                bucket: name.bucket_ref(),
+                slot: name.slot,
+                sequence: name.number,
+            })
         };
         for (row, bytes) in (0..).zip(volume.rows()) {
             let row = RowId { volume: volume.name().number, row };

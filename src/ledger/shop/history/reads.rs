@@ -8,13 +8,13 @@ use crate::holds::record::RecordStatus;
 use crate::shop::cart::LineRef;
 use crate::shop::order::references::{PAGE_LINES_MAX, references};
 use crate::shop::order::{FoundOrders, OrderPosition};
-use crate::{AdjustmentView, Answer, Found, HoldView, ItemName, Query, Receipt};
+use crate::{AdjustmentView, Answer, Found, HoldView, ItemName, Query, Receipt, RecordAddress};
 
 impl<'a> HistoryView<'a> {
     /// Returns `None` if the record's item is deleted.
     pub(super) fn hold_of(self, filed: &FiledRecord<'a>) -> Option<HoldRef<'a>> {
-        let ((key, slot, sequence), record) = filed.hold()?;
-        let item = (key.home, key.item);
+        let (RecordAddress { bucket: key, slot, sequence }, record) = filed.hold()?;
+        let item = key.item_ref();
         let bucket = self.ledger.buckets.get(&key)?;
         let location = bucket.location_at(slot, sequence, &record);
         Some(HoldRef { location, sequence, item: self.ledger.live_item(item)?, bucket, record })
@@ -126,7 +126,7 @@ impl<'a> HistoryView<'a> {
     /// Returns a candidate if it is an adjustment of this item.
     pub fn adjustment(self, name: &ItemName, hit: &FiledHit) -> Option<AdjustmentView> {
         let (filed, _) = hit.decode()?;
-        let item = self.ledger.live_item((filed.name.home, filed.name.item));
+        let item = self.ledger.live_item(filed.name.item_ref());
         let item = item.filter(|item| item.record.name == *name)?;
         AdjustmentRecord::decode(filed.bytes)?.view(filed.name.number, item)
     }

@@ -58,8 +58,8 @@ impl Ledger {
         let mut records = BTreeMap::new();
         let mut forgotten = BTreeMap::new();
         for filed in &row.records {
-            let (at @ (key, slot, sequence), record) = filed.hold()?;
-            if self.live_item((key.home, key.item)).is_none() {
+            let (at @ RecordAddress { bucket: key, slot, sequence }, record) = filed.hold()?;
+            if self.live_item(key.item_ref()).is_none() {
                 continue;
             }
             let bucket = self.buckets.get(&key)?;
@@ -81,7 +81,9 @@ impl Ledger {
     pub(crate) fn recall(&mut self, id: RowId, row: &[u8]) {
         self.volumes.mark_recalled(id, &mut self.context);
         let until = self.now().0.saturating_add(self.context.settings.receipt_retention_ms);
-        for ((key, _, sequence), record) in self.records_to_recall(row).unwrap_or_default() {
+        for (RecordAddress { bucket: key, sequence, .. }, record) in
+            self.records_to_recall(row).unwrap_or_default()
+        {
             let Some(bucket) = self.buckets.get(&key) else { continue };
             let hashes = self.hashes(record.buyer, record.key);
             let region = bucket.region_of(&record);

@@ -19,13 +19,14 @@ use super::volume::{FiledRecord, FiledRow};
 use super::{HistoryView, RowId, Volume};
 use crate::format::page::{PageId, PageKind};
 use crate::holds::collapse::ReferredHold;
-use crate::holds::item::{AdjustmentRecord, ItemKey};
+use crate::holds::item::AdjustmentRecord;
 use crate::holds::key::hashes::SlotHasher;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::order::OrderPosition;
 use crate::shop::order::references::references;
 use crate::{
-    BucketRef, HoldId, NameRef, RecordAddress, RegionOrdinal, SearchPoint, Settings, unquoted,
+    BucketRef, HoldId, ItemRef, NameRef, RecordAddress, RegionOrdinal, SearchPoint, Settings,
+    unquoted,
 };
 
 /// The first byte of a key. Zero is left to the index for its own entries.
@@ -184,16 +185,16 @@ impl IndexTerms {
     /// The lines of a row are found through its head.
     fn key_of_row(self, row: &FiledRow<'_>) -> Option<Sought> {
         let (at, head) = row.records.first()?.hold()?;
-        self.key_of(at.0, &head)
+        self.key_of(at.bucket, &head)
     }
 
     fn visit_terms(self, tenant: &str, filed: &FiledRecord<'_>, mut visit: impl FnMut(Vec<u8>)) {
         let Some((at, record)) = filed.hold() else {
             let PageId { home, item, number, .. } = filed.name;
             if let Some(AdjustmentRecord { reason, .. }) = AdjustmentRecord::decode(filed.bytes) {
-                visit(self.adjustment(((home, item), Some(&reason)), Some(number)));
+                visit(self.adjustment((ItemRef { home, item }, Some(&reason)), Some(number)));
             }
-            return visit(self.adjustment(((home, item), None), Some(number)));
+            return visit(self.adjustment((ItemRef { home, item }, None), Some(number)));
         };
         if record.status == RecordStatus::Voided {
             return;
@@ -255,7 +256,7 @@ impl IndexTerms {
     }
 
     /// Returns the candidates for an item's adjustments that are numbered below `before`.
-    pub(super) fn adjustments(self, wanted: (ItemKey, Option<&str>), before: u64) -> IndexRange {
+    pub(super) fn adjustments(self, wanted: (ItemRef, Option<&str>), before: u64) -> IndexRange {
         let mut range = IndexRange::of(self.adjustment(wanted, None));
         range.resume_after(&self.adjustment(wanted, Some(before)));
         range
@@ -268,7 +269,7 @@ impl IndexTerms {
         }
     }
 
-    fn address(self, (bucket, slot, sequence): RecordAddress) -> Vec<u8> {
+    fn address(self, RecordAddress { bucket, slot, sequence }: RecordAddress) -> Vec<u8> {
         let name = PageId::of_bucket(PageKind::Records, bucket, slot, sequence);
         term(TermKind::Address, self.hash(&[&name.bytes()]))
     }
@@ -293,7 +294,7 @@ impl IndexTerms {
         term
     }
 
-    fn adjustment(self, (item, reason): (ItemKey, Option<&str>), number: Option<u64>) -> Vec<u8> {
+    fn adjustment(self, (item, reason): (ItemRef, Option<&str>), number: Option<u64>) -> Vec<u8> {
         let item = PageId::of_item(PageKind::Item, item, 0).bytes();
         let mut term = match reason.map(crate::fold_reason) {
             Some(reason) => term(TermKind::Reason, self.hash(&[&item, reason.as_bytes()])),

@@ -125,10 +125,10 @@ impl<'a> HistoryView<'a> {
     ) -> Option<HoldRef<'a>> {
         let ledger = self.ledger;
         ledger.hold(id, tenant).ok().or_else(|| {
-            let item = &ledger.live_item((id.home, id.item))?.record;
+            let item = &ledger.live_item(id.item_ref())?.record;
             let may_be_filed = self.may_have_holds_of(item)
                 && item.name.tenant == tenant
-                && ledger.buckets.get(&id.address().0).is_some()
+                && ledger.buckets.get(&id.address().bucket).is_some()
                 && ledger.has_tag(id);
             uses.absent.extend(may_be_filed.then_some(Sought::Id(*id)));
             None
@@ -154,9 +154,9 @@ impl<'a> HistoryView<'a> {
     /// Finds a line, or else its cart. It is filed with that, or alone if that is on another shard.
     pub(super) fn seek_cart(self, line: &LineRef, uses: &mut HistoryUse) -> Option<HoldRef<'a>> {
         self.ledger.line_hold(line).or_else(|| {
-            let item = self.ledger.live_item((line.site.bucket.home, line.site.bucket.item))?;
+            let item = self.ledger.live_item(line.site.bucket.item_ref())?;
             let cart = line.cart()?;
-            if self.ledger.buckets.contains_key(&cart.address().0) {
+            if self.ledger.buckets.contains_key(&cart.address().bucket) {
                 return self.seek_id(&cart, &item.record.name.tenant, uses);
             }
             let regions = if item.is_collapsed() { item.record.regions.len() } else { 1 };

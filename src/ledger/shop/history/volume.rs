@@ -147,6 +147,9 @@ impl<'a> FiledRecord<'a> {
     /// Returns `None` for an adjustment.
     pub(super) fn hold(&self) -> Option<(RecordAddress, HoldRecord<'a>)> {
         let name = Some(self.name).filter(|name| name.kind == PageKind::Records)?;
-        Some(((name.bucket_ref(), name.slot, name.number), HoldRecord::decode(self.bytes)?))
+        Some((
+            RecordAddress { bucket: name.bucket_ref(), slot: name.slot, sequence: name.number },
+            HoldRecord::decode(self.bytes)?,
+        ))
     }
 }

@@ -20,11 +20,11 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 pub(crate) use self::pages::LinkPages;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
-use crate::holds::item::{ItemKey, StoredItem};
 use crate::planted::{Fault, planted};
 use crate::validate::{Checked, require};
-use crate::{Answer, ItemName, Ledger, Mode, Refusal};
+use crate::{Answer, ItemName, ItemRef, Ledger, Mode, Refusal};
 
 /// The most peers of one item. A peer is never removed: its units would be accepted again.
 pub const LINKS_MAX: usize = 16;
@@ -148,9 +148,9 @@ impl ItemLinks {
 
 impl Ledger {
     /// The id depends on the cluster's key, which a restore keeps, and not on the cluster's id.
-    pub(crate) fn stock_id(&self, key: ItemKey, item: &StoredItem) -> StockId {
+    pub(crate) fn stock_id(&self, key: ItemRef, item: &StoredItem) -> StockId {
         let ItemName { tenant, item: name } = &item.record.name;
-        let number = if planted(Fault::StockIdOutlivesItem) { 0 } else { key.1.0 };
+        let number = if planted(Fault::StockIdOutlivesItem) { 0 } else { key.item.0 };
         let mut hasher = SipHasher24::new_with_key(&self.context.settings.tag_key);
         for text in ["stock", tenant, name] {
             hasher.write(text.as_bytes());
@@ -165,19 +165,19 @@ impl Ledger {
 
     /// Returns whether another cluster can add units to an item.
     #[inline]
-    pub(crate) fn is_linked(&self, item: ItemKey) -> bool {
+    pub(crate) fn is_linked(&self, item: ItemRef) -> bool {
         !self.peer_links(item).is_empty()
     }
 
     /// Refuses a change that a linked item cannot have.
-    pub(crate) fn check_not_linked(&self, key: ItemKey, field: &str) -> Checked<()> {
+    pub(crate) fn check_not_linked(&self, key: ItemRef, field: &str) -> Checked<()> {
         let rule = "cannot be used on an item that is linked to another cluster, whose total \
                     changes only by `delta` and through its links";
         require(!self.is_linked(key), field, rule)
     }
 
     /// Returns the stock and the links of an item at home.
-    pub(crate) fn links_of(&self, key: ItemKey) -> Option<ItemLinks> {
+    pub(crate) fn links_of(&self, key: ItemRef) -> Option<ItemLinks> {
         let item = self.live_item(key)?;
         let now = self.context.now;
         let record = &item.record;
@@ -209,7 +209,7 @@ impl Ledger {
         })
     }
 
-    pub(crate) fn answer_links(&self, key: ItemKey) -> Answer {
+    pub(crate) fn answer_links(&self, key: ItemRef) -> Answer {
         let links = self.links_of(key).map(Box::new);
         links.map_or(Answer::Refused(Refusal::ItemNotFound), Answer::Links)
     }

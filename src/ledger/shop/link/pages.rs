@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::{LINKS_MAX, LinkCounter, PeerLink, StockId};
-use crate::Ledger;
 use crate::format::page::singleton::Singleton;
 use crate::format::page::tagged::Tagged;
 use crate::format::page::{PageId, PageKind};
-use crate::holds::item::ItemKey;
+use crate::{ItemRef, Ledger};
 
 /// The links of a shard's own items, each in the order in which they were made.
 #[derive(Debug, Default)]
@@ -25,22 +24,22 @@ impl LinkPages {
 }
 
 impl Ledger {
-    fn links_page(&self, item: ItemKey) -> PageId {
+    fn links_page(&self, item: ItemRef) -> PageId {
         PageId::at_home(PageKind::Links, item, self.context.shard)
     }
 
     /// Returns the links of an item. A copy has none.
     #[inline]
-    pub(crate) fn peer_links(&self, item: ItemKey) -> &[PeerLink] {
+    pub(crate) fn peer_links(&self, item: ItemRef) -> &[PeerLink] {
         self.links.0.get(&self.links_page(item)).map_or(&[], |page| &page.get().0)
     }
 
-    pub(super) fn keys_with_links(&self) -> impl Iterator<Item = ItemKey> {
+    pub(super) fn keys_with_links(&self) -> impl Iterator<Item = ItemRef> {
         self.links.0.keys().map(|page| page.item_at_home(self.context.shard))
     }
 
     /// Raises a counter, and adds the peer if it is new.
-    pub(crate) fn raise_link(&mut self, item: ItemKey, peer: StockId, counter: LinkCounter) {
+    pub(crate) fn raise_link(&mut self, item: ItemRef, peer: StockId, counter: LinkCounter) {
         let id = self.links_page(item);
         let page = self.links.0.entry(id).or_insert_with(|| Singleton::at(id));
         page.update(&mut self.context, |Tagged(links)| {
@@ -55,7 +54,7 @@ impl Ledger {
         });
     }
 
-    pub(crate) fn erase_links(&mut self, item: ItemKey) {
+    pub(crate) fn erase_links(&mut self, item: ItemRef) {
         if let Some(page) = self.links.0.remove(&self.links_page(item)) {
             page.erase(&mut self.context);
         }

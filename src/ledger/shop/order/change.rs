@@ -302,7 +302,7 @@ impl Ledger {
             head.sold = head.confirmed;
             head.remember_change(receipt);
         });
-        let (book, _, _) = at;
+        let book = at.bucket;
         self.schedule_forgetting(book);
         self.answer_with_lines(at)
     }
@@ -335,7 +335,7 @@ impl Ledger {
         };
         let link = LinePart { cart: change.order, latest };
         self.insert_lines(new, link, &mut plan.head.lines, |ledger, at| {
-            let (bucket, _, _) = at;
+            let bucket = at.bucket;
             ledger.sell_at(at);
             ledger.schedule_forgetting(bucket);
         })

@@ -128,7 +128,7 @@ impl Ledger {
     fn is_selected(&self, line: &LineRecord<'_>, selector: &LineSelector) -> bool {
         let is_named = match selector {
             LineSelector::Item(name) => {
-                let item = self.live_item((line.id.home, line.id.item));
+                let item = self.live_item(line.id.item_ref());
                 item.is_some_and(|item| item.record.name.item == *name)
             }
             LineSelector::Hold(id) => line.id == *id,
@@ -210,14 +210,14 @@ impl Ledger {
     }
 
     fn is_in_dormant_bucket(&self, id: HoldId) -> bool {
-        let (bucket, _, _) = id.address();
-        self.live_item((id.home, id.item)).is_some_and(|item| item.is_dormant(bucket))
+        let bucket = id.address().bucket;
+        self.live_item(id.item_ref()).is_some_and(|item| item.is_dormant(bucket))
     }
 
     /// Returns the view of a distant line for a refusal, or that of its order if its item is gone.
     fn distant_view(&self, order: OrderRef<'_>, line: LineRecord<'_>) -> Box<HoldView> {
         let id = line.id;
-        let Some(item) = self.live_item((id.home, id.item)) else {
+        let Some(item) = self.live_item(id.item_ref()) else {
             return self.view_of(order.head);
         };
         // A carried record has no buyer.

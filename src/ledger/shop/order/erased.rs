@@ -65,7 +65,7 @@ impl Ledger {
     /// Returns whether a bucket's deleted item still has records, so that notes may be missing.
     #[doc(hidden)]
     pub fn is_erasing(&self, key: BucketRef) -> bool {
-        let item = (key.home, key.item);
+        let item = key.item_ref();
         self.live_item(item).is_none() && self.buckets_of(item).any(|bucket| !bucket.is_forgotten())
     }
 
@@ -93,7 +93,7 @@ impl Ledger {
     /// Returns the notes for the lines in one slot of such a bucket, or `None` after the last slot.
     #[doc(hidden)]
     pub fn notes_of_erasure(&self, key: BucketRef, slot: u16) -> Option<Vec<Command>> {
-        let name = &self.items.get(&(key.home, key.item))?.record.name;
+        let name = &self.items.get(&key.item_ref())?.record.name;
         let bucket = self.buckets.get(&key)?;
         if slot >= self.context.settings.slots {
             return None;

@@ -24,7 +24,8 @@ use crate::shop::cart::line_check::BucketCredit;
 use crate::shop::cart::{BundleLine, LinePart, ReturnTotals};
 use crate::validate::{Checked, invalid, refuse, require};
 use crate::{
-    Answer, BucketRef, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits, Rule,
+    Answer, BucketRef, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, RecordAddress, Refusal,
+    ReturnedUnits, Rule,
 };
 
 const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
@@ -87,7 +88,7 @@ impl OrderHandover {
 
     /// Credits bucket 0 with a dormant line's share of the buyer's limit.
     pub(super) fn add_dormant(&mut self, line: HoldId, units: u64) {
-        let credit = self.credits.entry(first_bucket((line.home, line.item))).or_default();
+        let credit = self.credits.entry(first_bucket(line.item_ref())).or_default();
         let share = credit.dormant.entry(line.region).or_default();
         *share = share.saturating_add(units);
     }
@@ -143,7 +144,7 @@ impl Ledger {
             Err(refusal) => refusal,
         };
         let is_on_other_shard = *refusal == Answer::Refused(Refusal::NotOwner)
-            && self.live_item((id.home, id.item)).is_some();
+            && self.live_item(id.item_ref()).is_some();
         if !is_on_other_shard {
             return refuse(Refusal::HoldNotFound);
         }
@@ -283,7 +284,7 @@ impl Ledger {
         };
         // The predecessor stores the id of its successor, and ends before that is inserted.
         let sequence = book.holds.slots.next_sequence(slot);
-        let at = (bucket, slot, sequence);
+        let at = RecordAddress { bucket, slot, sequence };
         let id = self.id_of(book, slot, sequence, self.now().0);
 
         let returned = order.options.returns.as_ref().map(|it| it.options()).unwrap_or_default();

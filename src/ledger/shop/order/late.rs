@@ -42,7 +42,7 @@ impl Ledger {
 
     #[inline]
     fn head_of_line(&self, line: RecordAddress) -> Option<HoldRef<'_>> {
-        let (bucket, slot, sequence) = line;
+        let RecordAddress { bucket, slot, sequence } = line;
         let record = self.buckets.get(&bucket)?.record(slot, sequence)?;
         let LinePart { cart, .. } = record.parts.get()?;
         self.head_at(cart.address())
@@ -132,7 +132,7 @@ impl Ledger {
     }
 
     fn sell_late_line(&mut self, line: LateLine) {
-        let (bucket_key, _, _) = line.at;
+        let bucket_key = line.at.bucket;
         if let Some(seats) = line.seats
             && let Some(bucket) = self.buckets.get_mut(&bucket_key)
         {

@@ -136,7 +136,7 @@ impl Ledger {
     fn can_borrow(&self, at: BucketRef, quantity: u64, order: &PlacePlan) -> bool {
         let now = self.now().0;
         let given_back = order.credit_in(at).map_or(0, |credit| credit.units);
-        let within_reach = self.buckets_of((at.home, at.item)).map(|bucket| {
+        let within_reach = self.buckets_of(at.item_ref()).map(|bucket| {
             if bucket.key == at {
                 return bucket.sellable(now).saturating_add(given_back);
             }

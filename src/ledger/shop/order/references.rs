@@ -38,7 +38,7 @@ struct ReferenceKey {
 
 impl OrderPosition {
     pub(crate) fn of(at: RecordAddress, head: &HoldRecord<'_>) -> OrderPosition {
-        let (_, slot, sequence) = at;
+        let RecordAddress { slot, sequence, .. } = at;
         OrderPosition { placed_at: head.placed_at, slot, sequence }
     }
 
@@ -147,7 +147,7 @@ impl Ledger {
         let candidates = index.descending_from(start).take_while(|key| key.hash == hash);
         let heads = candidates.filter_map(|ReferenceKey { slot, sequence_low, .. }| {
             let sequence = full_sequence(sequence_low, book.holds.slots.next_sequence(slot));
-            let head = self.hold_at((book_key, slot, sequence))?;
+            let head = self.hold_at(RecordAddress { bucket: book_key, slot, sequence })?;
             // Another reference may have the same hash.
             references(&head.record).contains(&Some(reference)).then_some(head)
         });

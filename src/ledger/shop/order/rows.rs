@@ -204,10 +204,10 @@ impl Ledger {
         search: &mut RowSearch,
     ) -> Option<RecordAddress> {
         loop {
-            let (from_bucket, _, _) = from;
+            let from_bucket = from.bucket;
             let key = self.buckets.key_from(from_bucket)?;
             let bucket = self.buckets.get(&key)?;
-            from = from.max((key, 0, 0));
+            from = from.max(RecordAddress { bucket: key, slot: 0, sequence: 0 });
             if !search.spend(1) {
                 return Some(from);
             }
@@ -220,13 +220,13 @@ impl Ledger {
             }
             let BucketId(number) = key.bucket;
             let next_bucket = BucketRef { bucket: BucketId(number.saturating_add(1)), ..key };
-            from = (next_bucket, 0, 0);
+            from = RecordAddress { bucket: next_bucket, slot: 0, sequence: 0 };
         }
     }
 
     /// Adds an item to the results if some of its adjustments are due to be filed.
     fn search_adjustments(&self, item: ItemRef, search: &mut RowSearch) {
-        let due = self.due_adjustments((item.home, item.item), self.now());
+        let due = self.due_adjustments(item, self.now());
         let count = due.take(READS_PER_STEP).count();
         if count > 0 {
             search.adjusted.push(item);
@@ -245,12 +245,12 @@ impl Ledger {
         if !bucket.keeps_every_key() && bucket.holds.counts.retained == 0 {
             return None;
         }
-        let item = (bucket.key.home, bucket.key.item);
-        let (_, from_slot, from_sequence) = from;
+        let item = bucket.key.item_ref();
+        let RecordAddress { slot: from_slot, sequence: from_sequence, .. } = from;
         for (slot, records) in bucket.holds.slots.iter().filter(|(slot, _)| *slot >= from_slot) {
             let first_sequence = if slot == from_slot { from_sequence } else { 0 };
             for (sequence, summary) in records.summaries_from(first_sequence) {
-                let at = (bucket.key, slot, sequence);
+                let at = RecordAddress { bucket: bucket.key, slot, sequence };
                 if !search.spend(1) {
                     return Some(at);
                 }

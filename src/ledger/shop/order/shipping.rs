@@ -256,7 +256,7 @@ impl Ledger {
         }
         if let Some(parts) = &plan.head {
             self.set_parts(at, Some(parts));
-            let (book, _, _) = at;
+            let book = at.bucket;
             self.schedule_forgetting(book);
         }
         let hold = self.shipped_view(&self.head_at(at)?, plan.leaves_lines);

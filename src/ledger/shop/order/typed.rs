@@ -66,7 +66,7 @@ impl<'a> LineRecord<'a> {
         }
         let carried = carried.iter().find(|carried| carried.number == number)?;
         let record = HoldRecord::decode(&carried.record)?;
-        let (bucket, _, _) = carried.id.address();
+        let bucket = carried.id.address().bucket;
         (bucket == line.site.bucket).then_some(LineRecord { number, id: carried.id, record })
     }
 
@@ -231,13 +231,13 @@ impl Ledger {
 
     /// As [`Ledger::head_at`], and decodes only the summary.
     pub(crate) fn head_summary_at(&self, at: RecordAddress) -> Option<RecordSummary> {
-        let (bucket, slot, sequence) = at;
+        let RecordAddress { bucket, slot, sequence } = at;
         self.book_at(bucket)?.slot(slot)?.summary(sequence)
     }
 
     /// Finds the head of an order. Reads no record of any other bucket.
     pub(crate) fn head_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
-        let (bucket, _, _) = at;
+        let bucket = at.bucket;
         self.book_at(bucket)?;
         self.hold_at(at)
     }

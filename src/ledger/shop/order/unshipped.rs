@@ -110,7 +110,7 @@ impl OrderRef<'_> {
     pub(crate) fn mark_unshippable(self, ledger: &Ledger, parts: &mut OwnedParts) {
         let mut lines = DistantLines::default();
         for (number, LineSite { bucket, .. }) in self.distant_sites(ledger) {
-            if ledger.live_item((bucket.home, bucket.item)).is_some_and(|item| !item.ships()) {
+            if ledger.live_item(bucket.item_ref()).is_some_and(|item| !item.ships()) {
                 lines.done.insert(number);
             }
         }
@@ -157,7 +157,7 @@ impl Ledger {
             let Some(RecordSummary { status, placed_at, .. }) = self.head_summary_at(at) else {
                 continue;
             };
-            let (book, slot, sequence) = at;
+            let RecordAddress { bucket: book, slot, sequence } = at;
             let position = OrderPosition { placed_at, slot, sequence };
             let has_waiting_line =
                 status == RecordStatus::Sold && change == ShippingChange::LineBegan;
@@ -186,9 +186,13 @@ impl Ledger {
         let Some(orders) = self.context.shipping.orders.get(&book) else {
             return FoundOrders::default();
         };
-        let heads = orders
-            .ascending_after(after.unwrap_or_default())
-            .filter_map(|position| self.head_at((book, position.slot, position.sequence)));
+        let heads = orders.ascending_after(after.unwrap_or_default()).filter_map(|position| {
+            self.head_at(RecordAddress {
+                bucket: book,
+                slot: position.slot,
+                sequence: position.sequence,
+            })
+        });
         self.page_of(heads, limit, |order| order.awaits_shipment(self))
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::{BucketId, HoldView, Ledger, SearchPoint};
+use crate::{BucketId, HoldView, Ledger, RecordAddress, SearchPoint};
 
 /// The work of one step, in records read. The shard waits for the step.
 const STEP_COST_MAX: usize = 2_048;
@@ -46,7 +46,8 @@ impl Ledger {
                         budget = budget.saturating_sub(1);
                         if record.status != RecordStatus::Voided
                             && is_wanted(name, &record)
-                            && let Some(hold) = self.view_at((bucket.key, slot, sequence))
+                            && let Some(hold) =
+                                self.view_at(RecordAddress { bucket: bucket.key, slot, sequence })
                         {
                             budget = budget.saturating_sub(HOLD_COST);
                             found.push((record.key.to_owned(), *hold));

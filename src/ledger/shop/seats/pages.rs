@@ -12,9 +12,8 @@ use super::{Hall, Section, UnitShare};
 use crate::context::LedgerContext;
 use crate::format::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::holds::bucket::Bucket;
-use crate::holds::item::ItemKey;
 use crate::planted::{Fault, planted};
-use crate::{Ledger, LoadError, LogIndex};
+use crate::{ItemRef, Ledger, LoadError, LogIndex};
 
 /// The share of an entry's clean-up budget that erasing a section uses, in records.
 const ERASE_COST: usize = 128;
@@ -107,7 +106,7 @@ impl Bucket {
 
 impl Ledger {
     /// Returns the first page of the item's sections that sorts after `page`.
-    pub(crate) fn section_page_after(&self, item: ItemKey, page: PageId) -> Option<PageId> {
+    pub(crate) fn section_page_after(&self, item: ItemRef, page: PageId) -> Option<PageId> {
         let number = if page.kind == PageKind::Section { page.number + 1 } else { 0 };
         self.hall(item)?.record(number as usize)?;
         Some(PageId::of_item(PageKind::Section, item, number)).filter(|next| *next > page)
@@ -138,7 +137,7 @@ fn load_hall(
     // The index of each section's last change is not stored, so all count as changed now.
     let index = if planted(Fault::MapUnchangedAtLoad) { LogIndex(0) } else { context.index };
     let mut sections = Vec::new();
-    let item = (bucket.key.home, bucket.key.item);
+    let item = bucket.key.item_ref();
     for (number, (page, record)) in pages.iter_mut().enumerate() {
         let is_next = *page == PageId::of_item(PageKind::Section, item, number as u64);
         if !is_next || number >= SECTIONS_MAX {

@@ -82,12 +82,12 @@ impl Ledger {
         let recovered = self.recovery_before(u64::MAX).map_or(0, |at| at.0);
         let history = recovered.wrapping_add(item.record.created_at.0) as u32;
         let sections = self.hall(key).map(|hall| hall.sections.as_slice()).unwrap_or_default();
-        Ok(HallView { sections, item: key.1, history })
+        Ok(HallView { sections, item: key.item, history })
     }
 
     /// Returns whether the item is distinct and has this number.
     pub fn has_named_units(&self, name: NameRef<'_>, number: ItemNumber) -> bool {
-        self.named(name).is_some_and(|(key, _)| key.1 == number && self.hall(key).is_some())
+        self.named(name).is_some_and(|(key, _)| key.item == number && self.hall(key).is_some())
     }
 
     /// Returns the hold that has a unit now, held or sold.

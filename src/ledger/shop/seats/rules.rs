@@ -8,13 +8,12 @@ use crate::context::LedgerContext;
 use crate::format::page::value;
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::transitions::HoldRef;
-use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{OPERATIONS_MAX, RecordStatus};
 use crate::planted::{Fault, planted};
 use crate::validate::{Checked, check_retry, invalid, refuse, require};
-use crate::{Ledger, Refusal};
+use crate::{ItemRef, Ledger, Refusal};
 
 /// The maximum number of units in one hold of a distinct item.
 pub const HOLD_UNITS_MAX: usize = 64;
@@ -258,12 +257,12 @@ fn affected(part: &HoldUnits, count: u64, named: Option<u64>) -> Checked<u64> {
 }
 
 impl Ledger {
-    pub(crate) fn hall(&self, item: ItemKey) -> Option<&Hall> {
+    pub(crate) fn hall(&self, item: ItemRef) -> Option<&Hall> {
         self.buckets.get(&first_bucket(item))?.hall.as_deref()
     }
 
     /// Refuses to add, remove or move units of a distinct item by number.
-    pub(crate) fn check_counted(&self, item: ItemKey) -> Checked<()> {
+    pub(crate) fn check_counted(&self, item: ItemRef) -> Checked<()> {
         self.hall(item).map_or(Ok(()), |_| refuse(Refusal::UnitsAreNamed))
     }
 }

@@ -77,11 +77,11 @@ impl Claim {
 
     /// Returns the rank of the claim of the record `at`, given its [`Claim::ordered_at`].
     pub(super) fn rank(self, at: RecordAddress, ordered_at: Option<u64>) -> ClaimRank {
-        let (_, slot, sequence) = at;
+        let RecordAddress { slot, sequence, .. } = at;
         ClaimRank {
             placed_at: ordered_at.unwrap_or(self.placed_at),
-            order_slot: self.order.map(|(_, slot, _)| slot),
-            order_sequence: self.order.map_or(0, |(_, _, sequence)| sequence),
+            order_slot: self.order.map(|at| at.slot),
+            order_sequence: self.order.map_or(0, |at| at.sequence),
             slot,
             sequence,
         }
@@ -115,7 +115,7 @@ impl ClaimIndex {
     }
 
     fn insert(&mut self, at: RecordAddress, claim: Claim, ordered_at: Option<u64>) {
-        let (bucket, _, _) = at;
+        let bucket = at.bucket;
         let Some(queue) = self.queues.get_mut(&bucket) else { return };
         let rank = claim.rank(at, ordered_at);
         queue.insert(rank, claim.units);
@@ -127,7 +127,7 @@ impl ClaimIndex {
     }
 
     fn remove(&mut self, at: RecordAddress, claim: Claim) {
-        let (bucket, _, _) = at;
+        let bucket = at.bucket;
         let movable =
             claim.order.and_then(|order| self.movable.remove(&LineOfOrder { order, line: at }));
         let rank = match movable {
@@ -156,7 +156,7 @@ impl Bucket {
             }
             for (sequence, record) in slot.records_from(slot.unshipped_from()) {
                 if let Some(claim) = Claim::of(&record) {
-                    let at = (self.key, number, sequence);
+                    let at = RecordAddress { bucket: self.key, slot: number, sequence };
                     claims.push((at, claim));
                 }
             }
@@ -188,7 +188,7 @@ impl Ledger {
         }
         for order in std::mem::take(&mut self.context.claims.noted_heads) {
             for (at, claim) in Vec::from_iter(self.context.claims.movable_lines(order)) {
-                let (bucket, _, _) = at;
+                let bucket = at.bucket;
                 self.context.claims.remove(at, claim);
                 self.insert_claim(at, claim);
                 self.cover_claims(bucket);

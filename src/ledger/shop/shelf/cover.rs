@@ -26,7 +26,7 @@ impl ShelfCover {
             return 0;
         }
         let at = sale.id.address();
-        let (key, _, _) = at;
+        let key = at.bucket;
         let Some(bucket) = home.buckets.get(&key) else { return 0 };
         let first =
             *self.first_uncovered.entry(key).or_insert_with(|| bucket.first_uncovered(home));

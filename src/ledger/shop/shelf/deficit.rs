@@ -7,11 +7,10 @@
 //! make the missing units real.
 
 use crate::holds::bucket::Bucket;
-use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, invalid};
-use crate::{BucketRef, Ledger};
+use crate::{BucketRef, ItemRef, Ledger};
 
 impl Bucket {
     /// Returns the excess of an item that is not tracked.
@@ -42,7 +41,7 @@ impl Ledger {
     /// Adds `units` to the total, the available units and the excess of a counted item of one
     /// bucket. The caller sells them in the same command, and keeps the total within its limit.
     /// An untracked item needs schema version 7.
-    pub(crate) fn take_deficit(&mut self, item: ItemKey, units: u64) {
+    pub(crate) fn take_deficit(&mut self, item: ItemRef, units: u64) {
         if units == 0 {
             return;
         }
@@ -53,7 +52,7 @@ impl Ledger {
     }
 
     /// Pays off an untracked item's deficit from a raise. Returns the rest of the change.
-    pub(crate) fn pay_deficit(&mut self, item: ItemKey, delta: TotalDelta) -> TotalDelta {
+    pub(crate) fn pay_deficit(&mut self, item: ItemRef, delta: TotalDelta) -> TotalDelta {
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return delta };
         let paid = bucket.deficit().min(delta.raise);
         if paid > 0 {
@@ -71,7 +70,7 @@ impl Ledger {
         if deficit == 0 || deficit > bucket.stock.available() {
             return;
         }
-        let item = (key.home, key.item);
+        let item = key.item_ref();
         if self.live_item(item).is_none() {
             return;
         }
@@ -84,7 +83,7 @@ impl Ledger {
     }
 
     /// Refuses a change that an untracked item cannot have until its deficit is paid off.
-    pub(crate) fn check_no_deficit(&self, item: ItemKey, field: &str) -> Checked<()> {
+    pub(crate) fn check_no_deficit(&self, item: ItemRef, field: &str) -> Checked<()> {
         let deficit = self.buckets.get(&first_bucket(item)).map_or(0, Bucket::deficit);
         if deficit == 0 {
             return Ok(());
@@ -99,7 +98,7 @@ impl Ledger {
     }
 
     /// Returns [`Bucket::untracked_short`] of an item.
-    pub(crate) fn untracked_short(&self, item: ItemKey) -> Option<u64> {
+    pub(crate) fn untracked_short(&self, item: ItemRef) -> Option<u64> {
         let bucket = self.buckets.get(&first_bucket(item))?;
         bucket.untracked_short(bucket.live(self.context.now.0))
     }

@@ -12,10 +12,9 @@
 //!    forgotten sale counts as shipped. The setting `shares_shelf` tells them.
 
 use crate::holds::bucket::Bucket;
-use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::validate::{Checked, refuse, require};
-use crate::{BucketId, Count, Ledger, Refusal};
+use crate::{BucketId, Count, ItemRef, Ledger, Refusal};
 
 impl Bucket {
     /// Returns the units that are free, held, or sold and not shipped.
@@ -26,7 +25,7 @@ impl Bucket {
 
 impl Ledger {
     /// Iterates over an item's buckets on this shard, other than bucket 0.
-    pub(super) fn dormant_buckets_of(&self, item: ItemKey) -> impl Iterator<Item = &Bucket> {
+    pub(super) fn dormant_buckets_of(&self, item: ItemRef) -> impl Iterator<Item = &Bucket> {
         self.buckets_of(item).filter(|bucket| bucket.key.bucket != BucketId(0))
     }
 
@@ -36,7 +35,7 @@ impl Ledger {
         &self,
         count: &Count,
         field: &str,
-        key: ItemKey,
+        key: ItemRef,
     ) -> Checked<u64> {
         let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
         let Some(home) = home else { return refuse(Refusal::NotOwner) };
@@ -64,7 +63,7 @@ impl Ledger {
     }
 
     /// Begins rule 2. The item's copies follow.
-    pub(crate) fn share_shelf(&mut self, key: ItemKey) {
+    pub(crate) fn share_shelf(&mut self, key: ItemRef) {
         if self
             .items
             .get(&key)
@@ -80,7 +79,7 @@ impl Ledger {
     }
 
     /// Makes an item's dormant buckets on this shard keep their unshipped sales.
-    pub(crate) fn mark_shared_shelf(&mut self, key: ItemKey) {
+    pub(crate) fn mark_shared_shelf(&mut self, key: ItemRef) {
         for at in Vec::from_iter(self.dormant_buckets_of(key).map(|bucket| bucket.key)) {
             if let Some(bucket) = self.buckets.get_mut(&at).filter(|it| !it.shares_shelf) {
                 bucket.touch(&mut self.context);

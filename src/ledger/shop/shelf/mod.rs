@@ -33,11 +33,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::page::tagged::is_default;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, infeasible, require};
-use crate::{BucketId, Ledger, Obstacle, QUANTITY_MAX, Rule};
+use crate::{BucketId, ItemRef, Ledger, Obstacle, QUANTITY_MAX, Rule};
 
 /// The most units that count as lost. Any total can be added to it.
 const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
@@ -131,7 +130,7 @@ impl ShelfFigures {
 /// A checked change of an item's shelf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShelfChange {
-    pub(crate) item: ItemKey,
+    pub(crate) item: ItemRef,
     /// The new wanted total.
     pub(crate) wanted: i64,
     pub(crate) allowance: i64,
@@ -241,13 +240,13 @@ impl Bucket {
 
 impl Ledger {
     /// Returns the bucket of a tracked item.
-    pub(crate) fn tracked(&self, item: ItemKey) -> Option<&Bucket> {
+    pub(crate) fn tracked(&self, item: ItemRef) -> Option<&Bucket> {
         self.buckets.get(&first_bucket(item)).filter(|bucket| bucket.is_tracked())
     }
 
     /// Returns the figures of a tracked item. Its units on other shards count as shipped, until the
     /// reader corrects that with [`ShelfFigures::with_shipped`].
-    pub(crate) fn shelf_of(&self, item: ItemKey) -> Option<ShelfFigures> {
+    pub(crate) fn shelf_of(&self, item: ItemRef) -> Option<ShelfFigures> {
         let bucket = self.tracked(item)?;
         let mut figures = bucket.shelf_figures(bucket.live(self.context.now.0))?;
         figures.shipped = figures.shipped.saturating_add(bucket.stock.units_elsewhere());
@@ -280,7 +279,7 @@ impl Ledger {
 
     /// Changes an item's total through its bucket 0, and gives the item a new revision. The units
     /// of `lower` must be available.
-    fn shift_sole_total(&mut self, key: ItemKey, raise: u64, lower: u64) {
+    fn shift_sole_total(&mut self, key: ItemRef, raise: u64, lower: u64) {
         let Some(item) = self.touch_item(key) else { return };
         item.revise();
         let region = item.region(None).map(|region| (*region.name).to_owned());

@@ -27,13 +27,13 @@ impl Ledger {
         while let Some(bucket) = self.first_bucket_from(from) {
             let key = bucket.key;
             // Only the step's first bucket can be entered in the middle.
-            from = from.max((key, 0, 0));
+            from = from.max(RecordAddress { bucket: key, slot: 0, sequence: 0 });
             if reads_left == 0 {
                 return (items, Some(from));
             }
             reads_left = reads_left.saturating_sub(1);
             // Under a short retention, the full notice would name yesterday's sales.
-            let retention_ms = self.end_of_key((key.home, key.item), 0);
+            let retention_ms = self.end_of_key(key.item_ref(), 0);
             let notice_ms = NOTICE_MS_MAX.min(retention_ms / 4);
             let soon = UnixMs(now.0.saturating_add(notice_ms));
             for at in self.sales_that_may_end(bucket, from, soon) {
@@ -49,14 +49,14 @@ impl Ledger {
                 }
             }
             let next_bucket = BucketRef { bucket: BucketId(key.bucket.0.saturating_add(1)), ..key };
-            from = (next_bucket, 0, 0);
+            from = RecordAddress { bucket: next_bucket, slot: 0, sequence: 0 };
         }
         (items, None)
     }
 
     /// Returns the bucket of an address, or else the next bucket of this shard.
     fn first_bucket_from(&self, from: RecordAddress) -> Option<&Bucket> {
-        let (key, _, _) = from;
+        let key = from.bucket;
         self.buckets.get(&self.buckets.key_from(key)?)
     }
 
@@ -68,8 +68,8 @@ impl Ledger {
         from: RecordAddress,
         until: UnixMs,
     ) -> impl Iterator<Item = RecordAddress> {
-        let (key, first_slot, first_sequence) = from;
-        let is_due = move |placed_at| self.end_of_key((key.home, key.item), placed_at) <= until.0;
+        let RecordAddress { bucket: key, slot: first_slot, sequence: first_sequence } = from;
+        let is_due = move |placed_at| self.end_of_key(key.item_ref(), placed_at) <= until.0;
         let oldest_unshipped =
             bucket.holds.unshipped.first_key().map(|hour| hour.saturating_mul(HOUR_MS));
         // Retained records are not counted by hour, so any of them may be due.
@@ -81,7 +81,7 @@ impl Ledger {
             let start = if number == first_slot { first_sequence } else { 0 };
             slot.summaries_from(start)
                 .take_while(move |(_, summary)| is_due(summary.placed_at))
-                .map(move |(sequence, _)| (key, number, sequence))
+                .map(move |(sequence, _)| RecordAddress { bucket: key, slot: number, sequence })
         })
     }
 
@@ -92,7 +92,7 @@ impl Ledger {
             return false;
         }
         let has_unshipped = bucket.shipped() < bucket.stock.sold();
-        let item = (bucket.key.home, bucket.key.item);
+        let item = bucket.key.item_ref();
         has_unshipped && self.live_item(item).is_some_and(|item| item.ships())
     }
 

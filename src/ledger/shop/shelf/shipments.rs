@@ -8,16 +8,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Ledger;
 use crate::compact::SmallMap;
 use crate::holds::bucket::retention::KeptUntil;
 use crate::holds::bucket::{Bucket, HOUR_MS};
-use crate::holds::item::ItemKey;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::cart::ReturnTotals;
 use crate::stock::shift;
+use crate::{ItemRef, Ledger};
 
 /// The record part with the running total of a hold's shipped units.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -200,7 +199,7 @@ fn move_count<K: Ord + Copy>(counts: &mut SmallMap<K, u64>, old: Option<K>, new:
 impl Ledger {
     /// Fails the counts that began before a parcel came back. Such a count may find the parcel's
     /// units on the shelf, and would add them once more with the `shipped` that it has read.
-    pub(crate) fn outdate_counts(&mut self, key: ItemKey) {
+    pub(crate) fn outdate_counts(&mut self, key: ItemRef) {
         let Some(item) = self.items.get(&key) else { return };
         let has_one_bucket = item.record.layout.len() == 1;
         let is_collapsed_here = item.is_collapsed() && item.record.home.is_some();

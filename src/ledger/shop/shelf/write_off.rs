@@ -34,7 +34,7 @@ impl Ledger {
         at: RecordAddress,
         give_back: impl FnOnce(&mut Ledger) -> Answer,
     ) -> Answer {
-        let (key, slot, sequence) = at;
+        let RecordAddress { bucket: key, slot, sequence } = at;
         let record = self.buckets.get(&key).and_then(|bucket| bucket.record(slot, sequence));
         let (sold_before, seats) = match record {
             Some(record) => (record.sold, UnitShare::of(&record)),
@@ -47,7 +47,7 @@ impl Ledger {
         if units == 0 || planted(Fault::WriteOffRestocks) {
             return answer;
         }
-        let item = (key.home, key.item);
+        let item = key.item_ref();
         if let Some(seats) = seats {
             bucket.block_returned(&seats, true, &mut self.context);
         } else if let Some(TrackedShelf { allowance, .. }) = bucket.shelf {

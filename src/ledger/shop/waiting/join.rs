@@ -17,7 +17,7 @@ impl Ledger {
         wait_ms: u64,
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
-        let is_linked = self.is_linked((bucket.key.home, bucket.key.item));
+        let is_linked = self.is_linked(bucket.key.item_ref());
         let WaitingRules { max, .. } = check_wait(place, wait_ms, item, is_linked)?;
         let now = self.context.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
@@ -54,8 +54,8 @@ impl Ledger {
     /// Returns the refusal of a sold-out item, with the units waited for if it has a list.
     #[inline]
     pub(crate) fn sold_out(&self, item: &StoredItem, bucket: &Bucket) -> Refusal {
-        let may_return = bucket.may_return(self.context.now.0)
-            || self.is_linked((bucket.key.home, bucket.key.item));
+        let may_return =
+            bucket.may_return(self.context.now.0) || self.is_linked(bucket.key.item_ref());
         if item.waiting_rules().is_none() && !self.context.waiting.has(bucket.key) {
             return Refusal::SoldOut { may_return };
         }

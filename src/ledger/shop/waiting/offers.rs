@@ -114,7 +114,7 @@ impl Ledger {
     fn next_step(&self, key: BucketRef) -> Option<ListStep> {
         let list = self.context.waiting.lists.get(&key)?;
         let now = self.context.now.0;
-        let item = self.items.get(&(key.home, key.item))?;
+        let item = self.items.get(&key.item_ref())?;
         let bucket = self.buckets.get(&key)?;
         if item.record.retired || item.record.mode == Mode::Closed {
             return list.first_to_end().map(ListStep::End);
@@ -136,7 +136,7 @@ impl Ledger {
             return Some(now);
         }
         let ends_at = self.context.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
-        let opens_at = self.items.get(&(key.home, key.item))?.record.definition.terms.opens_at;
+        let opens_at = self.items.get(&key.item_ref())?.record.definition.terms.opens_at;
         let opens_at = opens_at.map(|at| at.0).filter(|at| *at > now);
         [ends_at, opens_at, self.buckets.get(&key)?.next_due()].into_iter().flatten().min()
     }

@@ -155,7 +155,7 @@ fn item_that_is_created_again_after_a_move_supersedes_the_copy_of_the_old_one() 
     shop.delete(&name, old);
     let new = shop.spread(&name);
     let on_copy = |shop: &HomeShop| shop.0[2].named(name.borrowed()).map(|(key, _)| key);
-    assert_eq!(on_copy(&shop), Some((ShardId(0), ItemNumber(901))));
+    assert_eq!(on_copy(&shop), Some(crate::ItemRef { home: ShardId(0), item: ItemNumber(901) }));
     shop.delete(&name, new);
     shop.send(ShardId(2), Command::EraseCopy(EraseCopy { item: new }));
     assert_eq!(on_copy(&shop), None);

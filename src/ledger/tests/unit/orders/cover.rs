@@ -193,7 +193,7 @@ fn appended_line_has_the_rank_of_its_order_only_while_the_head_is_known() {
     let missing = |ledger: &Ledger| ShelfCover::default().short(ledger, &line);
     assert_eq!(missing(&shop.ledger), 0);
 
-    let (book, slot, sequence) = first.id.address();
+    let RecordAddress { bucket: book, slot, sequence } = first.id.address();
     let before = reloaded(&mut shop.ledger);
     let Ledger { buckets, context, .. } = &mut shop.ledger;
     buckets.get_mut(&book).expect("a book").forget(slot, sequence, context);

@@ -30,7 +30,7 @@ fn lists_skip_old_shipments_and_still_find_a_sale_that_was_left_behind() {
         let found = shop.ledger.search_holds(search, &SearchPoint::default()).holds;
         let mut cover = ShelfCover::default();
         assert_eq!(Vec::from_iter(found.iter().map(|it| cover.short(&shop.ledger, it))), [1, 1]);
-        let (bucket, slot, _) = found[0].id.address();
+        let RecordAddress { bucket, slot, .. } = found[0].id.address();
         let slot = shop.ledger.buckets.get(&bucket).and_then(|it| it.slot(slot)).expect("a slot");
         assert_eq!(slot.unshipped_from(), slot.next.saturating_sub(read));
     }

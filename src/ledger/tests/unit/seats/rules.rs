@@ -249,7 +249,7 @@ fn sections_are_erased_with_their_item_a_few_at_a_time() {
 #[test]
 fn bitmaps_that_contradict_the_counters_pause_the_item() {
     let mut hall = Theatre::of_one_row(4);
-    let key = holds::item::lookup::first_bucket((ShardId(0), ItemNumber(1)));
+    let key = holds::item::lookup::first_bucket(ItemRef { home: ShardId(0), item: ItemNumber(1) });
     let stock = &mut hall.shard.ledger.buckets.get_mut(&key).expect("its bucket").stock;
     stock.replace_taken(TakenUnits::default(), TakenUnits { held: 0, sold: 1 });
     hall.shard.one(1, place("ann", "k", 1));

@@ -17,9 +17,8 @@ impl Twins {
             self.agree(key, |it| it.items.get(&key).map(derived_of_item));
         }
         // A deleted hall keeps the seats of its erased holds until a load. Nothing reads them.
-        let is_read = |it: &&Bucket| {
-            it.hall.is_none() || self.running.live_item((it.key.home, it.key.item)).is_some()
-        };
+        let is_read =
+            |it: &&Bucket| it.hall.is_none() || self.running.live_item(it.key.item_ref()).is_some();
         for key in self.running.buckets.values().filter(is_read).map(|bucket| bucket.key) {
             self.agree(key, |it| it.buckets.get(&key).map(derived_of_bucket));
         }
@@ -177,7 +176,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
     let bucket = |is: &dyn Fn(&Bucket) -> bool| ledger.buckets.values().any(is);
     let item = |is: fn(&StoredItem) -> bool| ledger.items.iter().any(|(_, it)| is(it));
     let copy = |is: fn(&StoredItem) -> bool| {
-        ledger.items.iter().any(|(key, it)| key.0 != shard && !it.record.retired && is(it))
+        ledger.items.iter().any(|(key, it)| key.home != shard && !it.record.retired && is(it))
     };
     vec![
         ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held() > 0)),
@@ -226,7 +225,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
             bucket(&|it| it.hall.as_ref().is_some_and(|it| it.free_on_request() > Some(0))),
         ),
         ("an unfinished cart or line", !context.carts.unfinished.is_empty()),
-        ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.0.home != shard)),
+        ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.bucket.home != shard)),
         ("a bundle", item(StoredItem::is_bundle)),
         ("an owed return", ledger.owing_carts(None).any(|it| it.1.owed_returns().is_some())),
         ("several waiting holds", ledger.waiting_figures().totals.holds > 1),

@@ -23,7 +23,7 @@ pub(super) fn assert_explained(before: &BucketSums, notes: &[u8], ledger: &Ledge
     for (key, after) in
         sums_of(ledger).into_iter().filter(|_| ledger.follows(Rule::MovementsHaveCauses))
     {
-        let Some(item) = ledger.live_item((key.home, key.item)) else { continue };
+        let Some(item) = ledger.live_item(key.item_ref()) else { continue };
         // The history corrupts a bucket between two entries.
         if item.record.invariant_broken {
             continue;

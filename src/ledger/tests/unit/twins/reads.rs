@@ -28,7 +28,7 @@ impl Twins {
         self.compare_shard();
         ["t", "u"].into_iter().for_each(|tenant| self.compare_tenant(tenant));
         Goods::ALL.into_iter().for_each(|goods| self.compare_name(&goods.name()));
-        for ((home, item), _) in self.running.items.iter() {
+        for (ItemRef { home, item }, _) in self.running.items.iter() {
             self.compare_item(ItemRef { home, item });
         }
         self.compare_hall(Goods::Hall.name().borrowed());
@@ -269,11 +269,11 @@ impl Twins {
         self.agree(item, |it| it.distribution_of(item));
         self.agree(item, |it| (it.is_deleted(item), it.needs_held_units(item, 2)));
         self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
-        let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
+        let stored = self.running.items.get(&item).expect("a listed item");
         let name = stored.record.name.borrowed();
         let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
         self.agree(item, |it| (it.name_at(bucket), it.is_erasing(bucket)));
-        for bucket in self.running.buckets_of((item.home, item.item)) {
+        for bucket in self.running.buckets_of(item) {
             self.agree(item, |it| it.notes_of_erasure(bucket.key, 0));
         }
         self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
@@ -314,8 +314,11 @@ impl Twins {
         let extend = Extend { hold: id, tenant: tenant.clone(), key: "new".into(), ttl_ms: None };
         self.agree(id, |it| (it.is_cart(&id, tenant), it.lowered_extensions_max(&extend)));
         self.agree(id, |it| it.decides_extension_without_lines(&extend));
-        let at =
-            (BucketRef { home: id.home, item: id.item, bucket: id.bucket }, id.slot, id.sequence);
+        let at = RecordAddress {
+            bucket: BucketRef { home: id.home, item: id.item, bucket: id.bucket },
+            slot: id.slot,
+            sequence: id.sequence,
+        };
         self.agree(id, |it| it.lines_elsewhere(at));
         let change = ChangeOrder { order: id, tenant: tenant.into(), ..ChangeOrder::default() };
         self.agree(id, |it| (it.recovery_after(&id), it.obstacle_of(&change)));

@@ -189,7 +189,7 @@ fn deleted_spread_item_keeps_its_lines_until_their_orders_have_one_note_each() {
     shop = shop.restarted();
     // A page that is read now finds no line, and must not hide the order for good.
     shop.list_to_ship();
-    let bucket = lines[0].address().0;
+    let bucket = lines[0].address().bucket;
     let late = shop.ledger(away).notes_of_erasure(bucket, 0).expect("its slot").remove(0);
     shop.do_duties();
     assert!(!shop.ledger(away).is_erasing(bucket));

@@ -351,7 +351,8 @@ impl DistantShop {
     /// Returns an item's total, and its free, sold and shipped units on all shards.
     pub(super) fn sums(&self, item: &str) -> [u64; 4] {
         let Some(ItemView { home, number, total, .. }) = self.item(item) else { return [0; 4] };
-        let buckets = self.ledgers.iter().flat_map(|it| it.buckets_of((home, number)));
+        let buckets =
+            self.ledgers.iter().flat_map(|it| it.buckets_of(ItemRef { home, item: number }));
         buckets.fold([total, 0, 0, 0], |[total, free, sold, shipped], it| {
             [total, free + it.stock.available(), sold + it.stock.sold(), shipped + it.shipped()]
         })

@@ -41,7 +41,7 @@ fn floor_falls_with_its_quota_in_the_regions_own_bucket_too() {
     }
     assert_eq!((shop.sums("a"), shop.plans()), ([192, 192, 0, 0], vec![(97, 97), (95, 95)]));
     let floor = |distance| {
-        let buckets = shop.ledger(shop.shard(distance)).buckets_of((early.home, early.item));
+        let buckets = shop.ledger(shop.shard(distance)).buckets_of(early.item_ref());
         buckets.map(|it| it.stock.floor()).sum::<u64>()
     };
     assert_eq!([0, 1].map(floor), [97, 95]);
