@@ -1,7 +1,7 @@
 //! Wiped, damaged, foreign and duplicated nodes stay out of the cluster and report the remedy.
 //!
 //! Covers these faults of other systems:
-//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - A voter with an empty disk does not vote (databendlabs/openraft #1535).
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -39,7 +39,7 @@ pub(crate) async fn no_quorum_comes_about(fleet: &Fleet, node: usize) {
     assert!(view.shards.iter().all(|shard| shard.paused.is_some()), "{view:?}");
 }
 
-/// Case C02: only the log was deleted.
+/// Only the log was deleted. Covers databendlabs/openraft #1535.
 #[tokio::test]
 async fn node_whose_log_is_gone_does_not_start_and_names_the_page_that_helps() {
     let mut fleet = Fleet::start(Plan::new(3, 2)).await;
@@ -208,7 +208,7 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 30);
 }
 
-/// Case C02: the same command again changes nothing.
+/// The same command again changes nothing. Covers databendlabs/openraft #1535.
 #[tokio::test]
 async fn cluster_init_on_a_living_cluster_changes_nothing() {
     let fleet = Fleet::start(Plan::new(3, 2).calm()).await;

@@ -1,18 +1,18 @@
-//! Invalid input is refused with the rule that it broke, and changes nothing. H01, H05 and H06
-//! answer 422 `validation` where their reports suggest 400, because the contract uses 422 for an
+//! Invalid input is refused with the rule that it broke, and changes nothing. A bad quantity
+//! gets 422 `validation` where the reports below suggest 400, because the contract uses 422 for an
 //! invalid field.
 //!
 //! Covers these faults of other systems:
-//! - Case H01: Zero and negative quantities (newbee-ltd/newbee-mall #127).
-//! - Case H02: A JSON member given twice (serde-rs/json #762).
-//! - Case H03: Numbers beyond 2^53 (qdrant/qdrant #1796).
-//! - Case H05: Spellings of a number (dmtrKovalenko/fff #326).
-//! - Case H06: Huge quantities and sums that overflow (aurora-is-near/aurora-engine #141).
-//! - Case H07: Lifetimes that overflow (redis/redis #8287).
-//! - Case H09: Ids are percent-decoded once (tokio-rs/axum #2678).
-//! - Case H12: Keys and ids at the edges of their length (novuhq/docs #202).
-//! - Case H13: Slow and silent clients (tokio-rs/axum #2741).
-//! - Case H14: Bodies above their limit (tokio-rs/axum #1703).
+//! - Zero and negative quantities (newbee-ltd/newbee-mall #127).
+//! - A JSON member given twice (serde-rs/json #762).
+//! - Numbers beyond 2^53 (qdrant/qdrant #1796).
+//! - Spellings of a number (dmtrKovalenko/fff #326).
+//! - Huge quantities and sums that overflow (aurora-is-near/aurora-engine #141).
+//! - Lifetimes that overflow (redis/redis #8287).
+//! - Ids are percent-decoded once (tokio-rs/axum #2678).
+//! - Keys and ids at the edges of their length (novuhq/docs #202).
+//! - Slow and silent clients (tokio-rs/axum #2741).
+//! - Bodies above their limit (tokio-rs/axum #1703).
 
 // These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
@@ -70,7 +70,8 @@ const NO_UNITS: [&str; 24] = [
     "-1e-999",
 ];
 
-/// Cases H01, H05 and H06.
+/// Covers newbee-ltd/newbee-mall #127, dmtrKovalenko/fff #326 and
+/// aurora-is-near/aurora-engine #141.
 #[tokio::test]
 async fn a_number_is_a_plain_integer_in_range_or_the_field_is_named() {
     let shop = Shop::selling("shirt", 9_007_199_254_740_991).await;
@@ -128,7 +129,7 @@ async fn a_number_is_a_plain_integer_in_range_or_the_field_is_named() {
     assert_eq!(shop.stock("shirt").await, (9_007_199_254_740_989, 2, 0));
 }
 
-/// Case H02.
+/// Covers serde-rs/json #762.
 #[tokio::test]
 async fn duplicate_members_and_parameters_are_refused_in_every_spelling() {
     let shop = Shop::selling("shirt", 9).await;
@@ -262,7 +263,7 @@ async fn unknown_fields_and_null_and_wrong_kinds_are_refused_by_name() {
     assert!(read.text.len() < 2_000, "{}", read.text.len());
 }
 
-/// Case H07.
+/// Covers redis/redis #8287.
 #[tokio::test]
 async fn a_lifetime_beyond_its_maximum_is_refused_and_a_live_hold_keeps_its_deadline() {
     let shop = Shop::selling("shirt", 9).await;
@@ -284,7 +285,7 @@ async fn a_lifetime_beyond_its_maximum_is_refused_and_a_live_hold_keeps_its_dead
     assert_eq!((&read["expires_in_ms"], &read["extends_left"]), (&600_000.into(), &1.into()));
 }
 
-/// Case H09.
+/// Covers tokio-rs/axum #2678.
 #[tokio::test]
 async fn ids_are_percent_decoded_exactly_once_and_never_escape_their_segment() {
     let shop = Shop::new();
@@ -347,7 +348,7 @@ async fn ids_are_percent_decoded_exactly_once_and_never_escape_their_segment() {
     assert_eq!(items["items"].as_array().map(Vec::len), Some(9));
 }
 
-/// Case H12.
+/// Covers novuhq/docs #202.
 #[tokio::test]
 async fn the_key_header_is_exact_after_trimming_and_bounded() {
     let shop = Shop::selling("shirt", 99).await;
@@ -432,7 +433,7 @@ async fn bodies_are_json_in_utf8_and_say_so() {
     assert_eq!(shop.call("POST", path, &fine, body).await.status, StatusCode::CREATED);
 }
 
-/// Case H14.
+/// Covers tokio-rs/axum #1703.
 #[tokio::test]
 async fn a_body_above_the_limit_is_413_and_depth_is_400() {
     let shop = Shop::selling("shirt", 9).await;
@@ -465,7 +466,7 @@ async fn a_body_above_the_limit_is_413_and_depth_is_400() {
     assert!(read.text.contains("16"), "the rule is named: {}", read.text);
 }
 
-/// Case H13.
+/// Covers tokio-rs/axum #2741.
 #[tokio::test]
 async fn a_body_that_does_not_come_is_408_and_a_broken_one_400() {
     let body_timeout = std::time::Duration::from_millis(20);
@@ -491,7 +492,7 @@ async fn a_body_that_does_not_come_is_408_and_a_broken_one_400() {
     assert_eq!(shop.stock("shirt").await, (9, 0, 0));
 }
 
-/// Case H03.
+/// Covers qdrant/qdrant #1796.
 #[tokio::test]
 async fn every_number_in_an_answer_is_exact_in_a_double_and_ids_are_strings() {
     let shop = Shop::selling("shirt", 9_007_199_254_740_991).await;

@@ -1,10 +1,10 @@
 //! The contract of HTTP v1 against a real ledger: each call's status, headers, body and problems.
 //!
 //! Covers these faults of other systems:
-//! - Case L11: A lifetime is never endless (woocommerce/woocommerce #21796).
-//! - Case L28: A restock adds once, beside moving holds (woocommerce/woocommerce #44273).
-//! - Case L38: One failing line does not stop the others (saleor/saleor #8931).
-//! - Case I11: A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
+//! - A lifetime is never endless (woocommerce/woocommerce #21796).
+//! - A restock adds once, beside moving holds (woocommerce/woocommerce #44273).
+//! - One failing line does not stop the others (saleor/saleor #8931).
+//! - A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
 
 use crate::backend::{self, JSON, Shop};
 use axum::http::StatusCode;
@@ -215,7 +215,7 @@ async fn a_late_confirm_is_410_and_the_hold_is_still_found() {
     assert_eq!(shop.place("shirt", "b", r#"{"quantity":1}"#).await.json()["may_return"], false);
 }
 
-/// Case L11.
+/// Covers woocommerce/woocommerce #21796.
 #[tokio::test]
 async fn what_an_absent_or_edge_lifetime_means() {
     let shop = Shop::selling("shirt", 10).await;
@@ -266,7 +266,7 @@ async fn the_same_definition_again_changes_nothing_and_another_total_is_refused(
     assert_eq!(shop.stock("shirt").await, (6, 4, 0));
 }
 
-/// Case L28.
+/// Covers woocommerce/woocommerce #44273.
 #[tokio::test]
 async fn adjustments_apply_once_and_totals_need_if_match() {
     let shop = Shop::selling("shirt", 10).await;
@@ -523,7 +523,7 @@ async fn receipts_tell_what_became_of_a_key_and_a_void_is_for_good() {
     assert_eq!(shop.call("POST", &void("k"), &[JSON], "{}").await.slug(), "validation");
 }
 
-/// Case L38.
+/// Covers saleor/saleor #8931.
 #[tokio::test]
 async fn each_operation_of_a_batch_is_its_own_decision_in_order() {
     let shop = Shop::selling("shirt", 3).await;
@@ -603,7 +603,7 @@ async fn a_batch_takes_1000_operations_and_not_one_more() {
     }
 }
 
-/// Case I11.
+/// Covers ietf-wg-httpapi/idempotency #41.
 #[tokio::test]
 async fn every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
     let shop = Shop::selling("shirt", 1).await;

@@ -2,10 +2,10 @@
 //! is for an event (bytes, an end of file, an end of the server) with a generous bound.
 //!
 //! Covers these faults of other systems:
-//! - Case H13: Slow and silent clients (tokio-rs/axum #2741).
-//! - Case H14: Bodies above their limit (tokio-rs/axum #1703).
-//! - Case H17: An ambiguous message length (sozu-proxy/sozu #726).
-//! - Case H18: A stop does not wait for ever (tokio-rs/axum #3478).
+//! - Slow and silent clients (tokio-rs/axum #2741).
+//! - Bodies above their limit (tokio-rs/axum #1703).
+//! - An ambiguous message length (sozu-proxy/sozu #726).
+//! - A stop does not wait for ever (tokio-rs/axum #3478).
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -176,7 +176,7 @@ fn quick() -> Limits {
     }
 }
 
-/// Case H13.
+/// Covers tokio-rs/axum #2741.
 #[test]
 fn slow_and_silent_clients_are_closed_and_others_go_on() {
     let server = Server::start(quick());
@@ -203,7 +203,7 @@ fn slow_and_silent_clients_are_closed_and_others_go_on() {
     server.until_open(0);
 }
 
-/// Case H13.
+/// Covers tokio-rs/axum #2741.
 #[test]
 fn a_client_that_dribbles_its_head_is_closed_in_bounded_time() {
     let server = Server::start(quick());
@@ -252,7 +252,7 @@ fn a_client_that_does_not_read_its_answers_is_closed() {
     server.until_open(0);
 }
 
-/// Case H17.
+/// Covers sozu-proxy/sozu #726.
 #[test]
 fn a_message_whose_length_is_ambiguous_is_400_and_the_inner_request_never_runs() {
     let server = Server::start(Limits::default());
@@ -393,7 +393,7 @@ fn a_line_that_ends_in_lf_alone_is_read_and_hides_nothing() {
     assert_eq!(server.backend.entries(), before, "nothing ran");
 }
 
-/// Case H14.
+/// Covers tokio-rs/axum #1703.
 #[test]
 fn a_plain_client_reads_its_413_and_its_431() {
     let server = Server::start(Limits::default());
@@ -614,7 +614,7 @@ fn work_whose_client_is_gone_keeps_its_place_among_the_connections() {
     assert!(server.connect().ask(GET).starts_with("HTTP/1.1 200"));
 }
 
-/// Case H18.
+/// Covers tokio-rs/axum #3478.
 #[test]
 fn a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
     let mut server = Server::start(Limits { drain_max: PATIENCE, ..Limits::default() });
@@ -648,7 +648,7 @@ fn a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
     assert!(TcpStream::connect(server.address).is_err(), "nobody listens any more");
 }
 
-/// Case H18.
+/// Covers tokio-rs/axum #3478.
 #[test]
 fn a_stop_is_over_in_bounded_time_even_when_a_request_never_ends() {
     let mut server = Server::start(quick());

@@ -2,8 +2,8 @@
 //! process.
 //!
 //! Covers these faults of other systems:
-//! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
-//! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
+//! - A leader with a hung disk hands over (hashicorp/raft #503).
+//! - A clock set back freezes nothing (etcd-io/etcd #12291).
 
 #![cfg(not(feature = "sim"))]
 // These tests expect one variant and treat all others alike, including future ones.
@@ -175,7 +175,7 @@ fn placing(key: &str, ttl_ms: u64) -> Command {
     })
 }
 
-/// C20.
+/// Covers etcd-io/etcd #12291.
 #[tokio::test]
 async fn a_wild_clock_on_the_leader_neither_expires_nor_freezes_holds() {
     let cluster = Plan { nodes: 3, simulated_disks: false, tune: |_| {} }.start().await;
@@ -308,7 +308,7 @@ async fn replicas_of_which_no_majority_is_alike_pause_their_shard() {
     .await;
 }
 
-/// C17.
+/// Covers hashicorp/raft #503.
 #[tokio::test]
 async fn a_leader_with_a_hung_disk_hands_over_and_in_the_end_stops() {
     let tune = |config: &mut NodeConfig| {

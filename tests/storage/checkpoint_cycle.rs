@@ -1,8 +1,8 @@
 //! Checkpoints written in turn, on sled's real files and on the simulator's model alike.
 //!
 //! Covers these faults of other systems:
-//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
-//! - Case C16: The applied index and its effects are saved together (etcd-io/etcd #13766).
+//! - A node restarts after its log was purged (ROCm/spur #368).
+//! - The applied index and its effects are saved together (etcd-io/etcd #13766).
 
 use crate::checkpoint_site::{
     self, Dice, PageModel, Pages, Site, at, digest, key, position, run, settings, start,

@@ -1,7 +1,7 @@
 //! Damage to one page database on real files is detected and reported, and leaves the other usable.
 //!
 //! Covers these faults of other systems:
-//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - A torn store is cut, a damaged one refuses (spacejam/sled #1533).
 
 use std::fs;
 use std::os::unix::fs::FileExt;

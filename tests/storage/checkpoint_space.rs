@@ -1,8 +1,8 @@
 //! The databases' files stop growing although pages are rewritten indefinitely.
 //!
 //! Covers these faults of other systems:
-//! - Case S01: The disk does not grow without data (spacejam/sled #1333).
-//! - Case S02: Memory keeps to its bound (spacejam/sled #1309).
+//! - The disk does not grow without data (spacejam/sled #1333).
+//! - Memory keeps to its bound (spacejam/sled #1309).
 
 use crate::checkpoint_site::{Dice, PageModel, Site, key, run, start};
 

@@ -1,10 +1,10 @@
 //! The log under power cuts: at every operation of a trace, with every subset of what was unsynced.
 //!
 //! Covers these faults of other systems:
-//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
-//! - Case S04: Acknowledged changes are durable (spacejam/sled #1160).
-//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
-//! - Case S13: A second crash behind a torn tail (neo4j/neo4j #8726).
+//! - A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Acknowledged changes are durable (spacejam/sled #1160).
+//! - A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - A second crash behind a torn tail (neo4j/neo4j #8726).
 
 use crate::wal_world::{
     self, Model, Progress, Trace, assert_prefix, create, entry, frames_of, open, prefixes, small,
@@ -53,7 +53,7 @@ fn operations(fresh: &SimDisk, trace: &Trace) -> u64 {
     disk.operations() - before
 }
 
-/// Cases S04 and S07.
+/// Covers spacejam/sled #1160 and spacejam/sled #1533.
 #[test]
 fn everything_acknowledged_survives_every_power_cut_at_every_step() {
     let mut torn = 0;
@@ -81,7 +81,7 @@ fn everything_acknowledged_survives_every_power_cut_at_every_step() {
     assert!(torn > 0, "some unsynced records did survive, so the cuts were no formality");
 }
 
-/// Case S04.
+/// Covers spacejam/sled #1160.
 #[test]
 fn everything_acknowledged_survives_a_process_kill_at_every_step() {
     for seed in 20..30 {
@@ -111,7 +111,7 @@ fn everything_acknowledged_survives_a_process_kill_at_every_step() {
     }
 }
 
-/// Case S13.
+/// Covers neo4j/neo4j #8726.
 #[test]
 fn a_second_and_third_crash_after_a_torn_tail_lose_nothing() {
     for seed in 100..220 {
@@ -138,7 +138,7 @@ fn a_second_and_third_crash_after_a_torn_tail_lose_nothing() {
     }
 }
 
-/// Case S13.
+/// Covers neo4j/neo4j #8726.
 #[test]
 fn a_crash_in_the_middle_of_cutting_a_torn_tail_changes_nothing() {
     let mut interrupted = 0;
@@ -178,7 +178,7 @@ fn a_crash_in_the_middle_of_cutting_a_torn_tail_changes_nothing() {
 
 /// neo4j #8726: a later append that ends where an old, unacknowledged frame begins would bring that
 /// frame back, with the right sequence, if the tear were skipped and not overwritten.
-/// Case S13.
+/// Covers neo4j/neo4j #8726.
 #[test]
 fn what_a_tear_left_behind_never_comes_back_behind_later_appends() {
     let disk = SimDisk::new();
@@ -218,7 +218,7 @@ fn what_a_tear_left_behind_never_comes_back_behind_later_appends() {
     }
 }
 
-/// Case C02.
+/// Covers databendlabs/openraft #1535.
 #[test]
 fn creation_is_whole_or_not_there_whenever_the_power_goes() {
     let dry = SimDisk::new();

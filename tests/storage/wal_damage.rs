@@ -2,11 +2,11 @@
 //! damage goes unnoticed, and no refusal changes a byte.
 //!
 //! Covers these faults of other systems:
-//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
-//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
-//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
-//! - Case S10: A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
-//! - Case S11: A start without a free byte changes nothing (tikv/raft-engine #344).
+//! - A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - A node restarts after its log was purged (ROCm/spur #368).
+//! - A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
+//! - A start without a free byte changes nothing (tikv/raft-engine #344).
 
 use std::path::PathBuf;
 
@@ -73,7 +73,7 @@ fn judge(disk: &SimDisk, expected: &[Model], what: &str) -> Verdict {
     verdict
 }
 
-/// Case S07.
+/// Covers spacejam/sled #1533.
 #[test]
 fn no_flipped_byte_is_silent() {
     let (disk, model, _) = written(1, 12);
@@ -97,7 +97,7 @@ fn no_flipped_byte_is_silent() {
     assert!(intact > 0 && damaged > 5_000, "{intact} intact, {damaged} damaged");
 }
 
-/// Case S07.
+/// Covers spacejam/sled #1533.
 #[test]
 fn a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
     let seed = 3;
@@ -130,7 +130,7 @@ fn a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
     assert!(damaged > 1_000, "{damaged} found");
 }
 
-/// Case S07.
+/// Covers spacejam/sled #1533.
 #[test]
 fn no_cut_of_any_length_is_silent() {
     let (disk, model, _) = written(2, 12);
@@ -151,7 +151,7 @@ fn no_cut_of_any_length_is_silent() {
     }
 }
 
-/// Case C02.
+/// Covers databendlabs/openraft #1535.
 #[test]
 fn lost_files_are_never_taken_for_an_empty_log() {
     let (disk, model, _) = written(4, 12);
@@ -179,7 +179,7 @@ fn lost_files_are_never_taken_for_an_empty_log() {
     assert_eq!(judge(&bad, &[], "the side file alone"), Verdict::Lost);
 }
 
-/// Case C02.
+/// Covers databendlabs/openraft #1535.
 #[test]
 fn a_log_is_never_made_over_another_one() {
     let (disk, model, _) = written(5, 12);
@@ -195,7 +195,7 @@ fn a_log_is_never_made_over_another_one() {
     assert_eq!(open(&disk, &small()).expect("whole").observe(), model);
 }
 
-/// Case C02.
+/// Covers databendlabs/openraft #1535.
 #[test]
 fn another_nodes_log_is_foreign() {
     let (disk, _, _) = written(6, 12);
@@ -216,7 +216,7 @@ fn another_nodes_log_is_foreign() {
     assert_eq!(judge(&fresh, &[], "a fresh log"), Verdict::Foreign);
 }
 
-/// Case S07.
+/// Covers spacejam/sled #1533.
 #[test]
 fn another_logs_file_in_the_place_of_ours_is_never_silent() {
     let (disk, model, _) = written(7, 12);
@@ -243,7 +243,7 @@ fn another_logs_file_in_the_place_of_ours_is_never_silent() {
     }
 }
 
-/// Case S07.
+/// Covers spacejam/sled #1533.
 #[test]
 fn a_segment_in_the_place_of_another_is_never_silent() {
     let (disk, model, _) = written(8, 12);
@@ -261,7 +261,7 @@ fn a_segment_in_the_place_of_another_is_never_silent() {
     }
 }
 
-/// Case S11.
+/// Covers tikv/raft-engine #344.
 #[test]
 fn a_full_disk_opens_without_a_free_byte_and_loses_nothing() {
     for seed in 0..30 {
@@ -285,7 +285,7 @@ fn a_full_disk_opens_without_a_free_byte_and_loses_nothing() {
     }
 }
 
-/// Case S10.
+/// Covers ArcadeData/arcadedb #5345.
 #[test]
 fn a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
     let disk = SimDisk::new();
@@ -317,7 +317,7 @@ fn a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
     assert_eq!(open(&disk, &small()).expect("whole").observe(), acknowledged);
 }
 
-/// Case C09.
+/// Covers ROCm/spur #368.
 #[test]
 fn votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
     let disk = SimDisk::new();
@@ -352,7 +352,7 @@ fn votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
     assert_eq!(model.0[&1].purged, Some(position(1, 0)));
 }
 
-/// Case C09.
+/// Covers ROCm/spur #368.
 #[test]
 fn a_removal_that_a_power_cut_undid_does_no_harm() {
     for seed in 0..40 {

@@ -2,9 +2,9 @@
 //! Runs on threads, or with the feature `sim` on the simulator's runtime.
 //!
 //! Covers these faults of other systems:
-//! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
-//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
-//! - Case S10: A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
+//! - A leader with a hung disk hands over (hashicorp/raft #503).
+//! - A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -118,7 +118,7 @@ fn a_drain_costs_one_sync_and_completes_in_the_order_of_the_calls() {
     });
 }
 
-/// Case C17.
+/// Covers hashicorp/raft #503.
 #[test]
 fn a_hung_sync_shows_in_the_health_and_answers_nothing() {
     run(async {
@@ -146,7 +146,7 @@ fn a_hung_sync_shows_in_the_health_and_answers_nothing() {
     });
 }
 
-/// Case S10.
+/// Covers ArcadeData/arcadedb #5345.
 #[test]
 fn a_failed_sync_or_write_ends_the_log_and_is_never_tried_again() {
     for (fault, on_sync) in [
@@ -207,7 +207,7 @@ async fn until_it_waits_for_room(
     (next + 3, more)
 }
 
-/// Case S10.
+/// Covers ArcadeData/arcadedb #5345.
 #[test]
 fn a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
     run(async {
@@ -242,7 +242,7 @@ fn a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
     });
 }
 
-/// Case S10.
+/// Covers ArcadeData/arcadedb #5345.
 #[test]
 fn a_log_that_is_closed_while_it_waits_for_room_answers_no_and_loses_nothing() {
     run(async {
@@ -458,7 +458,7 @@ fn a_closed_log_completes_what_it_took_and_takes_nothing_more() {
     });
 }
 
-/// Case S07.
+/// Covers spacejam/sled #1533.
 #[test]
 fn log_on_real_files_is_zero_filled_and_refuses_a_flipped_byte() {
     use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! Rules for prose: doc comments, paths in any file, and the cases in tests.
+//! Rules for prose: doc comments, paths in any file, and the reported faults that tests cover.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +10,9 @@ use super::{Source, assert_none, enforce, finds};
 const OPENINGS: [&str; 4] = ["What", "Who", "Whoever", "Those"];
 
 /// The number of publicly reported faults of other systems that the tests cover.
-const CASES: usize = 71;
+const REPORTS: usize = 71;
+/// The line of a test file's header after which it lists them, each as `- rule (source).`
+const REPORTS_HEADING: &str = "Covers these faults of other systems:";
 
 fn missing_first_words(file: &Source) -> Vec<String> {
     let begins = file.text.starts_with("//! ") || file.text.starts_with("//!\n");
@@ -111,12 +113,14 @@ fn public_secrets(path: &str, text: &str) -> Vec<String> {
     public.map(|(line, _)| format!("{path}: every user can read the file of `{line}`")).collect()
 }
 
-/// Returns the ids of the cases that a test file's header lists.
-fn cases(text: &str) -> impl Iterator<Item = &str> {
-    text.lines()
-        .filter_map(|line| line.strip_prefix("# Case ").or(line.strip_prefix("//! - Case ")))
-        .filter_map(|rest| rest.split_once(':').map(|(id, _)| id))
-        .filter(|id| id.len() == 3)
+/// Returns the sources of the reported faults that a test file's header lists.
+fn reports(text: &str) -> Vec<String> {
+    let comments =
+        text.lines().map_while(|line| line.strip_prefix("//!").or(line.strip_prefix('#')));
+    let list = comments.map(str::trim).skip_while(|line| *line != REPORTS_HEADING);
+    let list: Vec<&str> = list.take_while(|line| !line.is_empty()).collect();
+    let source = |entry: &str| Some(entry.strip_suffix(").")?.rsplit_once('(')?.1.to_owned());
+    list.join(" ").split(" - ").filter_map(source).collect()
 }
 
 #[test]
@@ -200,8 +204,15 @@ fn public_secret_is_noticed() {
 }
 
 #[test]
-fn every_reported_case_keeps_a_test() {
+fn every_reported_fault_keeps_a_test() {
     let tests = texts(|path| TESTS.iter().any(|folder| path.starts_with(folder)));
-    let covered: BTreeSet<&str> = tests.iter().flat_map(|(_, text)| cases(text)).collect();
-    assert_eq!(covered.len(), CASES, "{covered:?}");
+    let covered: BTreeSet<String> = tests.iter().flat_map(|(_, text)| reports(text)).collect();
+    assert_eq!(covered.len(), REPORTS, "{covered:?}");
+}
+
+#[test]
+fn only_listed_reports_are_counted() {
+    let list = "# - One (a/b #1).\n# - Two (c/d\n#   #2).\n";
+    assert_eq!(reports(&format!("# {REPORTS_HEADING}\n{list}")), ["a/b #1", "c/d #2"]);
+    assert!(reports(list).is_empty());
 }

@@ -224,7 +224,8 @@ mod tests {
         now + Duration::from_millis(ms)
     }
 
-    /// C20: a clock set back freezes nothing, a clock set forward expires nothing.
+    /// A clock set back freezes nothing, a clock set forward expires nothing. Covers
+    /// etcd-io/etcd #12291.
     #[test]
     fn without_a_majority_of_clocks_time_goes_on_by_the_monotonic_clock_alone() {
         let mut source = StampSource::default();
@@ -236,7 +237,7 @@ mod tests {
         }
     }
 
-    /// C19: an election does not restart a deadline.
+    /// An election does not restart a deadline. Covers etcd-io/etcd #13294.
     #[test]
     fn a_new_leader_continues_ledger_time_where_the_old_one_was() {
         let (mut old, mut new) = (StampSource::default(), StampSource::default());

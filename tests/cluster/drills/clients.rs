@@ -1,7 +1,7 @@
-//! Silent and slow clients beside the normal load. Case H13.
+//! Silent and slow clients beside the normal load.
 //!
 //! Covers these faults of other systems:
-//! - Case H13: Slow and silent clients (tokio-rs/axum #2741).
+//! - Slow and silent clients (tokio-rs/axum #2741).
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! that they were skipped.
 //!
 //! Covers these faults of other systems:
-//! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
+//! - A clock set back freezes nothing (etcd-io/etcd #12291).
 
 use crate::harness::{Buying, Clock, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::Value;
@@ -30,7 +30,7 @@ async fn leads_anything(fleet: &Fleet, node: usize) -> bool {
     false
 }
 
-/// Case C20 on real processes. Every status report shows the wrong clock.
+/// Every status report shows the wrong clock. Covers etcd-io/etcd #12291.
 #[tokio::test]
 async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let seed = seed();

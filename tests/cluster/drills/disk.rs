@@ -2,8 +2,8 @@
 //! report that they were skipped without it.
 //!
 //! Covers these faults of other systems:
-//! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
-//! - Case S10: A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
+//! - A leader with a hung disk hands over (hashicorp/raft #503).
+//! - A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
 
 use std::fs;
 use std::io::Write;
@@ -180,7 +180,7 @@ async fn until_led_by_another(fleet: &Fleet, node: usize) {
     }
 }
 
-/// Case S10.
+/// Covers ArcadeData/arcadedb #5345.
 #[tokio::test]
 async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     let seed = seed();
@@ -228,8 +228,8 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     drop(disks);
 }
 
-/// Case S10: two full disks leave no quorum. Placements are refused, reads continue, and the sale
-/// resumes when space is freed.
+/// Two full disks leave no quorum. Placements are refused, reads continue, and the sale resumes
+/// when space is freed. Covers ArcadeData/arcadedb #5345.
 #[tokio::test]
 async fn two_full_disks_of_three_pause_the_sale_and_it_goes_on_when_there_is_room() {
     let seed = seed();
@@ -339,7 +339,7 @@ async fn with_loop_disks(dead_ms: u64) -> Option<(Fleet, Vec<LoopDisk>, SmallDis
     Some((fleet, disks, images))
 }
 
-/// Case C17 on real processes: the leader's disk hangs.
+/// The leader's disk hangs. Covers hashicorp/raft #503.
 #[tokio::test]
 async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     let seed = seed();

@@ -1,9 +1,9 @@
 //! Expiry against confirmation on real nodes.
 //!
 //! Covers these faults of other systems:
-//! - Case L14: Cancelling a lapsed hold credits nothing (pretix/pretix #165).
-//! - Case L17: A payment after the deadline sells nothing twice (liedekef/events-made-easy #496).
-//! - Case L19: Confirm and expire of one hold never both happen
+//! - Cancelling a lapsed hold credits nothing (pretix/pretix #165).
+//! - A payment after the deadline sells nothing twice (liedekef/events-made-easy #496).
+//! - Confirm and expire of one hold never both happen
 //!   (woocommerce/woocommerce-gateway-stripe #5486).
 
 use std::collections::BTreeMap;
@@ -139,7 +139,8 @@ async fn judge(fleet: &Fleet, total: u64, outcomes: &BTreeMap<String, Answer>) -
     lapsed
 }
 
-/// Cases L19, L14, L17.
+/// Covers woocommerce/woocommerce-gateway-stripe #5486, pretix/pretix #165 and
+/// liedekef/events-made-easy #496.
 #[tokio::test]
 async fn confirm_and_expire_of_one_hold_never_both_happen() {
     let mut dice = Dice(seed());
@@ -179,7 +180,7 @@ async fn confirm_and_expire_of_one_hold_never_both_happen() {
     assert_eq!(audit.number_of("sold"), (sold + taken) as u64, "{}", audit.text);
 }
 
-/// Case L19, with the leader killed while holds expire.
+/// The leader is killed while holds expire. Covers woocommerce/woocommerce-gateway-stripe #5486.
 #[tokio::test]
 async fn leader_killed_among_the_deadlines_leaves_each_hold_one_end() {
     let mut dice = Dice(seed());

@@ -2,13 +2,13 @@
 //! operations survive node crashes.
 //!
 //! Covers these faults of other systems:
-//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
-//! - Case C04: Removing the leader leaves the rest able to elect (qdrant/qdrant #10691).
-//! - Case C05: Removing a busy leader loses nothing (hashicorp/raft #79).
-//! - Case C06: A membership change does not wait for a dead node (databendlabs/openraft #808).
-//! - Case C07: A new voter that never answers stays a learner (f-rustrated/EastGuard #150).
-//! - Case C12: A checkpoint is sent once (camunda/camunda #9820).
-//! - Case C26: An address changes, a role does not (etcd-io/etcd #21694).
+//! - A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Removing the leader leaves the rest able to elect (qdrant/qdrant #10691).
+//! - Removing a busy leader loses nothing (hashicorp/raft #79).
+//! - A membership change does not wait for a dead node (databendlabs/openraft #808).
+//! - A new voter that never answers stays a learner (f-rustrated/EastGuard #150).
+//! - A checkpoint is sent once (camunda/camunda #9820).
+//! - An address changes, a role does not (etcd-io/etcd #21694).
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ fn three_and(spares: usize) -> Plan {
     Plan::new(3, 2).spares(spares)
 }
 
-/// Cases C04, C05: the leader of every shard transfers its leaderships before its removal. It then
-/// explains why it serves nothing, also after a restart.
+/// The leader of every shard transfers its leaderships before its removal. It then explains why it
+/// serves nothing, also after a restart. Covers qdrant/qdrant #10691 and hashicorp/raft #79.
 #[tokio::test]
 async fn leader_of_every_shard_is_removed_with_a_short_pause_and_says_why_ever_after() {
     let seed = seed();
@@ -114,7 +114,8 @@ async fn removed_node_explains_its_removal_even_with_its_old_token() {
     }
 }
 
-/// Case C04: the leader is removed until one node is left. The rest elect a leader each time.
+/// The leader is removed until one node is left. The rest elect a leader each time. Covers
+/// qdrant/qdrant #10691.
 #[tokio::test]
 async fn leader_is_removed_until_one_is_left_and_the_rest_sells_each_time() {
     let mut fleet = Fleet::start(three_and(0)).await;
@@ -138,9 +139,9 @@ async fn leader_is_removed_until_one_is_left_and_the_rest_sells_each_time() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 2);
 }
 
-/// Cases C06, C07, C12: one node is dead and the log is purged past it. A new node dies right after
-/// joining, stays a learner and is removed. Another joins from a checkpoint, and the dead node is
-/// removed.
+/// One node is dead and the log is purged past it. A new node dies right after joining, stays a
+/// learner and is removed. Another joins from a checkpoint, and the dead node is removed. Covers
+/// databendlabs/openraft #808, f-rustrated/EastGuard #150 and camunda/camunda #9820.
 #[tokio::test]
 async fn dead_node_and_a_machine_that_never_answers_hold_nothing_up() {
     let seed = seed();
@@ -185,8 +186,8 @@ async fn dead_node_and_a_machine_that_never_answers_hold_nothing_up() {
     records.verify(&fleet, "ticket").await;
 }
 
-/// Case C26: a node returns at new addresses, first as a learner, then as a former leader. It keeps
-/// its role and its peers reach it.
+/// A node returns at new addresses, first as a learner, then as a former leader. It keeps its role
+/// and its peers reach it. Covers etcd-io/etcd #21694.
 #[tokio::test]
 async fn node_at_other_addresses_keeps_its_role_and_is_found() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -229,7 +230,8 @@ async fn order_that_comes_during_an_election_is_taken() {
     assert!(answer.body["operation"]["id"].as_u64() > Some(0) && answer.body["token"].is_string());
 }
 
-/// Case C02: a wiped node is refused under its old id, and prints the command that replaces it.
+/// A wiped node is refused under its old id, and prints the command that replaces it. Covers
+/// databendlabs/openraft #1535.
 #[tokio::test]
 async fn wiped_node_under_its_old_id_is_refused_with_the_command_that_helps() {
     let mut fleet = Fleet::start(three_and(1)).await;

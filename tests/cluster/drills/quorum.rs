@@ -2,7 +2,7 @@
 //! its nodes return.
 //!
 //! Covers these faults of other systems:
-//! - Case I11: A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
+//! - A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ async fn sells_again(fleet: &Fleet, keys: &[String]) {
     }
 }
 
-/// Case I11.
+/// Covers ietf-wg-httpapi/idempotency #41.
 #[tokio::test]
 async fn without_a_quorum_nothing_is_granted_and_every_answer_comes_at_once() {
     let mut fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;

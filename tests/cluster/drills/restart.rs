@@ -1,17 +1,17 @@
 //! Restarts of real nodes: simultaneous and rolling, graceful and by SIGKILL.
 //!
 //! Covers these faults of other systems:
-//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
-//! - Case C25: A rolling restart damages nothing (sebadob/rauthy #1205).
-//! - Case H18: A stop does not wait for ever (tokio-rs/axum #3478).
+//! - A node restarts after its log was purged (ROCm/spur #368).
+//! - A rolling restart damages nothing (sebadob/rauthy #1205).
+//! - A stop does not wait for ever (tokio-rs/axum #3478).
 
 use std::time::Duration;
 
 use crate::harness::{self, Buying, Fleet, Plan, pass, place_path, rounds, seed};
 use tokio::time::Instant;
 
-/// Cases C25, H18: each node in turn gets SIGTERM, stops cleanly in time and restarts. A retry with
-/// the same key resolves every error that buyers see.
+/// Each node in turn gets SIGTERM, stops cleanly in time and restarts. A retry with the same key
+/// resolves every error that buyers see. Covers sebadob/rauthy #1205 and tokio-rs/axum #3478.
 #[tokio::test]
 async fn rolling_restart_under_load_loses_nothing_and_every_node_ends_in_good_order() {
     let seed = seed();
@@ -42,7 +42,8 @@ async fn rolling_restart_under_load_loses_nothing_and_every_node_ends_in_good_or
     records.verify(&fleet, "ticket").await;
 }
 
-/// Case H18: half-sent requests and idle connections do not keep a node from ending.
+/// Half-sent requests and idle connections do not keep a node from ending. Covers
+/// tokio-rs/axum #3478.
 #[tokio::test]
 async fn node_ends_in_time_beside_half_sent_requests_and_idle_connections() {
     use tokio::io::AsyncWriteExt;
@@ -140,7 +141,8 @@ async fn in_flight(fleet: &Fleet, id: usize) {
     .await;
 }
 
-/// Case C09: after three log purges the nodes restart, first one by one and then together.
+/// After three log purges the nodes restart, first one by one and then together. Covers
+/// ROCm/spur #368.
 #[tokio::test]
 async fn nodes_start_again_after_their_logs_were_purged() {
     let seed = seed();

@@ -2,9 +2,9 @@
 //! transfer. So is a follower that lost only its pages.
 //!
 //! Covers these faults of other systems:
-//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
-//! - Case C12: A checkpoint is sent once (camunda/camunda #9820).
-//! - Case C13: An installed checkpoint replaces, never adds (jgroups-extras/jgroups-raft #301).
+//! - A node restarts after its log was purged (ROCm/spur #368).
+//! - A checkpoint is sent once (camunda/camunda #9820).
+//! - An installed checkpoint replaces, never adds (jgroups-extras/jgroups-raft #301).
 
 use std::fs;
 use std::time::Duration;
@@ -64,7 +64,7 @@ fn count(output: &str, what: &str) -> usize {
     output.matches(what).count()
 }
 
-/// Cases C12, C13.
+/// Covers camunda/camunda #9820 and jgroups-extras/jgroups-raft #301.
 #[tokio::test]
 async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had() {
     let mut fleet = Fleet::start(plan()).await;
@@ -132,7 +132,8 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     fleet.audit("ticket").await;
 }
 
-/// Case C12: the follower is killed at random points of the transfer and of the following start.
+/// The follower is killed at random points of the transfer and of the following start. Covers
+/// camunda/camunda #9820.
 #[tokio::test]
 async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_same() {
     let mut dice = Dice(seed());
@@ -163,8 +164,8 @@ async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_sam
     assert_eq!(audit.number_of("held"), written as u64);
 }
 
-/// Case C09: a node with a purged log and no pages fetches them from a member before it
-/// participates.
+/// A node with a purged log and no pages fetches them from a member before it participates. Covers
+/// ROCm/spur #368.
 #[tokio::test]
 async fn node_whose_pages_are_gone_fetches_them_from_a_member() {
     let mut fleet = Fleet::start(plan()).await;

@@ -1,11 +1,10 @@
 //! Real nodes, real sockets: one item over several buckets on several shards.
 //!
 //! Covers these faults of other systems:
-//! - Case L35: Spreading counts free units (vendurehq/vendure #4030).
-//! - Case L36: No false sold-out beside a bucket with stock (solidusio/solidus #3020).
-//! - Case L41: Sold-out ends with the first credit (fossasia/open-event-server #6653).
-//! - Case L43: Editing one region leaves the others alone (the-events-calendar/event-tickets
-//!   #2520).
+//! - Spreading counts free units (vendurehq/vendure #4030).
+//! - No false sold-out beside a bucket with stock (solidusio/solidus #3020).
+//! - Sold-out ends with the first credit (fossasia/open-event-server #6653).
+//! - Editing one region leaves the others alone (the-events-calendar/event-tickets #2520).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +18,7 @@ use crate::promises::race::race;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-/// Case L01.
+/// Covers saleor/saleor #543.
 #[tokio::test]
 async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_behind() {
     // On a busy machine, a poll of all buckets outlasts the default age of its verdict.
@@ -322,7 +321,7 @@ async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_t
     fleet.settle().await;
 }
 
-/// Case L36.
+/// Covers solidusio/solidus #3020.
 #[tokio::test]
 async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -377,8 +376,9 @@ async fn change_regions(fleet: &Fleet, eu: u64, us: u64, floor: u64) -> Answer {
     .await
 }
 
-/// Cases L41 and L43, of an item of regions: each kind of credit ends sold-out at every node, and a
-/// change of one region's quota leaves the other alone.
+/// On an item of regions, each kind of credit ends sold-out at every node, and a change of one
+/// region's quota leaves the other alone. Covers fossasia/open-event-server #6653 and
+/// the-events-calendar/event-tickets #2520.
 #[tokio::test]
 async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -466,7 +466,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
     assert_eq!((audit.number_of("total"), audit.number_of("available")), (11, 3));
 }
 
-/// Case L35.
+/// Covers vendurehq/vendure #4030.
 #[tokio::test]
 async fn what_is_taken_in_one_bucket_is_not_given_again_from_another() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;

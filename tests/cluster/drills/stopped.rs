@@ -1,7 +1,7 @@
 //! A leader that is frozen and resumed gives no stale answers.
 //!
 //! Covers these faults of other systems:
-//! - Case C24: A deposed leader answers nothing (tikv/tikv #964).
+//! - A deposed leader answers nothing (tikv/tikv #964).
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ fn judge(what: &str, answer: &Answer) {
     assert!(is_true, "an answer from the past to `{what}`: {answer:?}");
 }
 
-/// Case C24.
+/// Covers tikv/tikv #964.
 #[tokio::test]
 async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the_past() {
     let fleet = Fleet::start(Plan::new(3, 1)).await;

@@ -1,8 +1,8 @@
 //! A majority sells and keeps every acknowledged change. A minority and a wiped node do neither.
 //!
 //! Covers these faults of other systems:
-//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
-//! - Case S04: Acknowledged changes are durable (spacejam/sled #1160).
+//! - A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Acknowledged changes are durable (spacejam/sled #1160).
 
 use std::fs;
 
@@ -59,7 +59,7 @@ async fn five_nodes_sell_without_two_and_pause_without_three() {
     records.verify(&fleet, "ticket").await;
 }
 
-/// Case S04: acknowledged changes survive when all processes are killed at once.
+/// Acknowledged changes survive when all processes are killed at once. Covers spacejam/sled #1160.
 #[tokio::test]
 async fn all_nodes_killed_at_once_under_load_lose_nothing_acknowledged() {
     let seed = seed();
@@ -84,8 +84,8 @@ async fn all_nodes_killed_at_once_under_load_lose_nothing_acknowledged() {
     records.verify(&fleet, "ticket").await;
 }
 
-/// Case C02: a wiped node restarts at its old address and is adopted as node 3 with the right
-/// cluster id. It still does not vote.
+/// A wiped node restarts at its old address and is adopted as node 3 with the right cluster id. It
+/// still does not vote. Covers databendlabs/openraft #1535.
 #[tokio::test]
 async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     let mut fleet = Fleet::start(Plan::new(3, 2)).await;

@@ -1,10 +1,10 @@
 //! Real nodes, real sockets: many buyers race for few units.
 //!
 //! Covers these faults of other systems:
-//! - Case L01: The last unit is sold once in any race (saleor/saleor #543).
-//! - Case L03: Held and sold are the sums of the holds, under any interleaving
+//! - The last unit is sold once in any race (saleor/saleor #543).
+//! - Held and sold are the sums of the holds, under any interleaving
 //!   (django-oscar/django-oscar #2102).
-//! - Case L41: Sold-out ends with the first credit (fossasia/open-event-server #6653).
+//! - Sold-out ends with the first credit (fossasia/open-event-server #6653).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +60,7 @@ fn expected(granted: usize, buyers: usize) -> BTreeMap<String, usize> {
     BTreeMap::from([("201 ".to_owned(), granted), ("409 sold-out".to_owned(), buyers - granted)])
 }
 
-/// Case L01.
+/// Covers saleor/saleor #543.
 #[tokio::test]
 async fn ten_thousand_buyers_for_a_hundred_units_get_exactly_a_hundred() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -77,7 +77,7 @@ async fn ten_thousand_buyers_for_a_hundred_units_get_exactly_a_hundred() {
     assert_eq!(verdict.code, Some(0), "{}", verdict.output());
 }
 
-/// Case L01.
+/// Covers saleor/saleor #543.
 #[tokio::test]
 async fn last_unit_is_granted_once_to_two_hundred_who_ask_at_the_same_moment() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -94,7 +94,7 @@ async fn last_unit_is_granted_once_to_two_hundred_who_ask_at_the_same_moment() {
     }
 }
 
-/// Case L03.
+/// Covers django-oscar/django-oscar #2102.
 #[tokio::test]
 async fn figures_are_the_sums_of_what_was_acknowledged_under_any_interleaving() {
     let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
@@ -141,7 +141,7 @@ async fn figures_are_the_sums_of_what_was_acknowledged_under_any_interleaving() 
     assert_eq!((count("held"), count("sold")), (held, sold));
 }
 
-/// Case L41.
+/// Covers fossasia/open-event-server #6653.
 #[tokio::test]
 async fn sold_out_ends_with_the_first_credit_on_every_node() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;

@@ -1,16 +1,17 @@
 //! A cluster grows, shrinks and replaces a node while it sells, and loses no acknowledged change.
 //!
 //! Covers these faults of other systems:
-//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
-//! - Case C05: Removing a busy leader loses nothing (hashicorp/raft #79).
-//! - Case C06: A membership change does not wait for a dead node (databendlabs/openraft #808).
-//! - Case C07: A new voter that never answers stays a learner (f-rustrated/EastGuard #150).
+//! - A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Removing a busy leader loses nothing (hashicorp/raft #79).
+//! - A membership change does not wait for a dead node (databendlabs/openraft #808).
+//! - A new voter that never answers stays a learner (f-rustrated/EastGuard #150).
 
 use tokio::time::Instant;
 
 use crate::harness::{Buying, Fleet, Plan, SOON, seed};
 
-/// Cases C05, C07: three nodes become five and then three. One of the removed nodes is a leader.
+/// Three nodes become five and then three. One of the removed nodes is a leader. Covers
+/// hashicorp/raft #79 and f-rustrated/EastGuard #150.
 #[tokio::test]
 async fn three_nodes_become_five_and_three_again_under_load_and_nothing_is_lost() {
     let seed = seed();
@@ -46,7 +47,8 @@ async fn three_nodes_become_five_and_three_again_under_load_and_nothing_is_lost(
     records.verify(&fleet, "ticket").await;
 }
 
-/// Cases C06, C02: a dead node is replaced. If it returns, it serves nothing and explains why.
+/// A dead node is replaced. If it returns, it serves nothing and explains why. Covers
+/// databendlabs/openraft #808 and databendlabs/openraft #1535.
 #[tokio::test]
 async fn dead_node_is_replaced_under_load_and_serves_nothing_when_it_comes_back() {
     let seed = seed();

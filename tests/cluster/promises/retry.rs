@@ -2,8 +2,8 @@
 //! while the first attempt is still in flight.
 //!
 //! Covers these faults of other systems:
-//! - Case I06: One key at the same moment makes one hold (square/connect-api-examples #135).
-//! - Case I07: Receipts survive failover (CurvineIO/curvine #676).
+//! - One key at the same moment makes one hold (square/connect-api-examples #135).
+//! - Receipts survive failover (CurvineIO/curvine #676).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Case I06.
+/// Covers square/connect-api-examples #135.
 #[tokio::test]
 async fn one_key_sent_at_the_same_moment_to_all_nodes_makes_one_hold() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -49,8 +49,9 @@ async fn one_key_sent_at_the_same_moment_to_all_nodes_makes_one_hold() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), granted);
 }
 
-/// Cases I06, I07: each placement, confirm and release takes effect once, whether it was
-/// acknowledged, interrupted or answered by a node that then died.
+/// Each placement, confirm and release takes effect once, whether it was acknowledged, interrupted
+/// or answered by a node that then died. Covers square/connect-api-examples #135 and
+/// CurvineIO/curvine #676.
 #[tokio::test]
 async fn leader_killed_under_load_loses_nothing_and_the_sale_goes_on() {
     let seed = seed();
@@ -78,8 +79,8 @@ async fn leader_killed_under_load_loses_nothing_and_the_sale_goes_on() {
     records.verify(&fleet, "ticket").await;
 }
 
-/// Case I07: the answer to the first attempt is thrown away, its leader dies, and the retry goes to
-/// the next one. The same for confirm and release.
+/// The answer to the first attempt is thrown away, its leader dies, and the retry goes to the next
+/// one. The same for confirm and release. Covers CurvineIO/curvine #676.
 #[tokio::test]
 async fn retry_after_the_leader_died_with_the_answer_finds_the_same_effect() {
     let mut fleet = Fleet::start(Plan::new(3, 1)).await;

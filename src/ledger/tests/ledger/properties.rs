@@ -5,11 +5,10 @@
 //! shrinks a failure to a short sequence and prints it.
 //!
 //! Covers these faults of other systems:
-//! - Case L10: No operation but a hold or a lowering takes stock away (woocommerce/woocommerce
-//!   #66244).
-//! - Case L22: Abandoned holds do not add up (eventespresso/event-espresso-core #218).
-//! - Case C22: No request stops the replicas (tigerbeetle/tigerbeetle #3867).
-//! - Case C23: Replicas agree from the same log (namada-net/namada #2576).
+//! - No operation but a hold or a lowering takes stock away (woocommerce/woocommerce #66244).
+//! - Abandoned holds do not add up (eventespresso/event-espresso-core #218).
+//! - No request stops the replicas (tigerbeetle/tigerbeetle #3867).
+//! - Replicas agree from the same log (namada-net/namada #2576).
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -121,7 +120,7 @@ const MUST_HAVE_HAPPENED: [&str; 40] = [
 ];
 
 #[test]
-fn random_sequences_are_answered_as_the_model_answers_case_l10() {
+fn random_sequences_are_answered_as_the_model_answers() {
     let prove_for = |schema| {
         let run = |steps: &[_]| sequences::run(steps, schema);
         prove_all_kinds(320, 60_000, sequences::sequences(400), run, &MUST_HAVE_HAPPENED);
@@ -193,43 +192,43 @@ fn items_of_several_buckets_are_answered_as_the_model_answers() {
 }
 
 #[test]
-fn any_command_is_answered_and_breaks_no_law_case_c22() {
+fn any_command_is_answered_and_breaks_no_law() {
     for schema in RULE_SETS {
         prove(560, 100_000, hostile::sequences(400), |shots| hostile::run(shots, false, 1, schema));
     }
 }
 
 #[test]
-fn any_command_to_a_shard_of_several_breaks_no_law_case_c22() {
+fn any_command_to_a_shard_of_several_breaks_no_law() {
     for schema in RULE_SETS {
         prove(200, 35_000, hostile::sequences(400), |shots| hostile::run(shots, false, 3, schema));
     }
 }
 
 #[test]
-fn stock_that_nobody_sent_breaks_no_bucket_case_c22() {
+fn stock_that_nobody_sent_breaks_no_bucket() {
     for schema in RULE_SETS {
         prove(150, 25_000, hostile::sequences(400), |shots| hostile::run(shots, true, 1, schema));
     }
 }
 
 #[test]
-fn replicas_agree_on_a_thousand_holds_with_one_deadline_case_c23() {
+fn replicas_agree_on_a_thousand_holds_with_one_deadline() {
     crowds::replicas_agree_on_ties();
 }
 
 #[test]
-fn abandoned_baskets_leave_nothing_behind_case_l22() {
+fn abandoned_baskets_leave_nothing_behind() {
     crowds::abandoned_baskets_leave_nothing_behind();
 }
 
 #[test]
-fn a_confirmation_around_the_deadline_has_one_end_case_l19() {
+fn a_confirmation_around_the_deadline_has_one_end() {
     crowds::confirmations_around_the_deadline_have_one_end();
 }
 
 #[test]
-fn a_key_is_found_among_thousands_until_its_retention_ends_case_i05() {
+fn a_key_is_found_among_thousands_until_its_retention_ends() {
     crowds::a_key_is_found_among_thousands_until_its_retention_ends();
 }
 
@@ -240,7 +239,7 @@ fn a_buyer_is_served_by_no_other_bucket_than_its_own() {
 }
 
 #[test]
-fn extensions_stop_at_the_greatest_lifetime_case_l16() {
+fn extensions_stop_at_the_greatest_lifetime() {
     crowds::extensions_stop_at_the_greatest_lifetime();
 }
 

@@ -1,7 +1,7 @@
 //! Cases that need many holds: ties, abandoned baskets, deadlines in a crowd, keys among thousands.
 //!
 //! Covers these faults of other systems:
-//! - Case L22: Abandoned holds do not add up (eventespresso/event-espresso-core #218).
+//! - Abandoned holds do not add up (eventespresso/event-espresso-core #218).
 
 use std::collections::BTreeMap;
 
@@ -73,8 +73,9 @@ fn holds(answers: &[Answer]) -> Vec<HoldId> {
 const SHORT: HoldRules =
     HoldRules { ttl_ms: 1_000, ttl_ms_max: 10_000, extends_max: 0, lifetime_ms_max: 10_000 };
 
-/// Case C23: one recorded log, fed to two ledgers and to one that was restored in its middle; a
-/// thousand holds have one deadline. Answers, digests and pages are equal, byte for byte.
+/// One recorded log, fed to two ledgers and to one that was restored in its middle; a thousand
+/// holds have one deadline. Answers, digests and pages are equal, byte for byte. Covers
+/// namada-net/namada #2576.
 pub(crate) fn replicas_agree_on_ties() {
     let mut logs: Vec<Vec<Answer>> = Vec::new();
     let mut ends = Vec::new();
@@ -104,8 +105,9 @@ pub(crate) fn replicas_agree_on_ties() {
     assert!(ends[0] == ends[1] && ends[0] == ends[2], "and one set of pages");
 }
 
-/// Case L22: a thousand times everything is held and abandoned; all is free at the end of each
-/// round, and neither records nor pages grow beyond the retention.
+/// A thousand times everything is held and abandoned; all is free at the end of each round, and
+/// neither records nor pages grow beyond the retention. Covers
+/// eventespresso/event-espresso-core #218.
 pub(crate) fn abandoned_baskets_leave_nothing_behind() {
     let mut crowd = Crowd::of(10, 512, SHORT);
     let (mut most_pages, mut most_records) = (0, 0);
@@ -126,8 +128,8 @@ pub(crate) fn abandoned_baskets_leave_nothing_behind() {
     }
 }
 
-/// Case L19: holds are confirmed around their deadline; each has one end, what was sold stays sold,
-/// and everything else is free.
+/// Holds are confirmed around their deadline; each has one end, what was sold stays sold, and
+/// everything else is free. Covers woocommerce/woocommerce-gateway-stripe #5486.
 pub(crate) fn confirmations_around_the_deadline_have_one_end() {
     let mut crowd = Crowd::of(2_000, 16, SHORT);
     let places = (0..2_000).map(|n| crowd.place(format!("k{n}"), 1, 500)).collect();
@@ -150,8 +152,8 @@ pub(crate) fn confirmations_around_the_deadline_have_one_end() {
     assert_eq!((figures.holds_held, figures.holds_sold, figures.holds_ended), (0, 1_000, 1_000));
 }
 
-/// Case I05: a key answers its hold after thousands of other keys, up to the last moment of its
-/// retention, also when the ledger is loaded again in between.
+/// A key answers its hold after thousands of other keys, up to the last moment of its retention,
+/// also when the ledger is loaded again in between. Covers mads256h/stregsystemet-rs #54.
 pub(crate) fn a_key_is_found_among_thousands_until_its_retention_ends() {
     let mut crowd = Crowd::of(1_000_000, 512, SHORT);
     let place = crowd.place("K".into(), 3, 10_000);
@@ -180,7 +182,8 @@ pub(crate) fn a_key_is_found_among_thousands_until_its_retention_ends() {
     }
 }
 
-/// Case L16: two hundred extensions of one hold do not keep it beyond its greatest lifetime.
+/// Two hundred extensions of one hold do not keep it beyond its greatest lifetime. Covers
+/// pretix/pretix #5109.
 pub(crate) fn extensions_stop_at_the_greatest_lifetime() {
     let rules = HoldRules {
         ttl_ms: 1_000,

@@ -1,8 +1,8 @@
-//! Arbitrary commands with extreme values (case C22). The ledger answers each, keeps its equations,
+//! Arbitrary commands with extreme values. The ledger answers each, keeps its equations,
 //! and can be reloaded.
 //!
 //! Covers these faults of other systems:
-//! - Case C22: No request stops the replicas (tigerbeetle/tigerbeetle #3867).
+//! - No request stops the replicas (tigerbeetle/tigerbeetle #3867).
 
 use std::collections::BTreeMap;
 
