@@ -11,12 +11,14 @@ mod calls;
 mod cycles;
 mod imports;
 mod keys;
+mod lets;
 mod manual;
 mod markers;
 mod names;
 mod operations;
 #[path = "../tools/ladder/patch.rs"]
 mod patch;
+mod paths;
 mod planted;
 mod project;
 mod readers;

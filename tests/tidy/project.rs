@@ -53,7 +53,7 @@ pub(super) fn read(path: &str) -> String {
 }
 
 /// Returns the sorted paths of a folder's files, from the root, without build output.
-fn paths_under(folder: &str) -> Vec<String> {
+pub(super) fn paths_under(folder: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(root().join(folder)).expect("the project can be listed") {
         let entry = entry.expect("the project can be listed");

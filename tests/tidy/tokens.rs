@@ -1,4 +1,4 @@
-//! The names, constants and functions among a file's tokens.
+//! The names, constants, functions and `let`s of tuples among a file's tokens.
 //!
 //! A syntax tree leaves the input of a macro unparsed. Tokens cover it like any other code.
 
@@ -36,6 +36,8 @@ pub(super) struct Tokens {
     pub(super) constants: Vec<(LineColumn, Constant)>,
     /// The functions with a body, as (position, name, number of lines).
     pub(super) functions: Vec<(LineColumn, String, usize)>,
+    /// The statements of the form `let (…) = (…);`.
+    pub(super) tuple_lets: Vec<LineColumn>,
 }
 
 impl Tokens {
@@ -76,6 +78,8 @@ impl Tokens {
                 let at = ident.span().start();
                 if word == "fn" {
                     self.add_function(at, &trees[next..], &words[next..]);
+                } else if word == "let" && is_tuple_let(&words[next..]) {
+                    self.tuple_lets.push(at);
                 }
                 let mut path = if matches!(before, "use" | ",") { stem.to_vec() } else { vec![] };
                 path.push(word);
@@ -127,6 +131,11 @@ impl Tokens {
             self.functions.push((at, words[0].to_owned(), lines));
         }
     }
+}
+
+/// Takes the words after `let`.
+fn is_tuple_let(words: &[&str]) -> bool {
+    matches!(words, ["(", "=", "(", ";", ..] | ["(", ":", "(", "=", "(", ";", ..])
 }
 
 /// Evaluates a literal between these tokens. A shift of an unknown value counts as a shift of 1.

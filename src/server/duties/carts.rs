@@ -1,4 +1,4 @@
-//! Ends the lines of a shard's ended carts (steps 5 and 6 in `ledger/cart`), and delivers the
+//! Ends the lines of a shard's ended carts (steps 5 and 6 in `ledger/shop/cart`), and delivers the
 //! returns of its bundles and carts (`ledger/shop/cart/returns.rs`).
 //!
 //! The work comes from applied state, so a new leader continues it. A cursor keeps the lines of an

@@ -1,4 +1,4 @@
-//! Order routes. An order is placed and answered like a cart; `ledger/order` has its rules.
+//! Order routes. An order is placed and answered like a cart; `ledger/shop/order` has its rules.
 
 pub(super) mod book;
 pub(super) mod change;

@@ -1,4 +1,4 @@
-//! Places a cart: a hold with lines. `ledger/cart` describes the protocol.
+//! Places a cart: a hold with lines. `ledger/shop/cart` describes the protocol.
 
 pub(super) mod bundles;
 mod distant;
