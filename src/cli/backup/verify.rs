@@ -127,7 +127,8 @@ impl VerifyArgs {
             }
         }
         value["ok"] = json!(faults.is_empty() && missing.is_empty());
-        (value["missing_volumes"], value["faults"]) = (json!(missing.count), json!(faults));
+        value["missing_volumes"] = json!(missing.count);
+        value["faults"] = json!(faults);
         console.report(&value, || text);
         let Some(last) = faults.pop() else { return require_volumes(&missing) };
         faults.iter().take(FAULTS_SHOWN).for_each(|fault| console.message(fault));

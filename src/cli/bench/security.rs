@@ -29,7 +29,8 @@ pub(super) fn prepare(
             let rule = "without --cluster, --tls needs an https --url and --token a --token-file";
             return Err(CliError::Usage(rule.into()));
         }
-        (bench.tls, bench.token) = (tls, token);
+        bench.tls = tls;
+        bench.token = token;
         return Ok(None);
     }
     if !bench.tls && !bench.token {

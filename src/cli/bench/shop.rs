@@ -76,7 +76,8 @@ impl RateSearch<'_> {
 /// Chooses the goods and nodes of the workloads with orders, and checks the flags of `shop`.
 pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
     if bench.orders || matches!(bench.mode, Workload::Rush | Workload::Overload) {
-        (bench.goods, bench.shop) = (Goods::OneLine, true);
+        bench.goods = Goods::OneLine;
+        bench.shop = true;
     }
     if bench.mode != Workload::Shop {
         return Ok(());

@@ -127,7 +127,8 @@ impl GrantGaps {
         let stood = at - self.since;
         self.longest = self.longest.max(stood);
         if count != self.count {
-            (self.count, self.since) = (count, at);
+            self.count = count;
+            self.since = at;
         }
     }
 }

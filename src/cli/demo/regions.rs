@@ -145,7 +145,10 @@ impl LinkedSale<'_> {
                 indicator.set_message(format!("{sold} units have crossed and are sold"));
                 match self.crowd(1, CONCURRENCY as u64).await? {
                     0 => sleep(Duration::from_millis(20)).await,
-                    more => (sold, until) = (sold + more, now() + TIMEOUT),
+                    more => {
+                        sold += more;
+                        until = now() + TIMEOUT;
+                    }
                 }
             }
             Ok(sold)

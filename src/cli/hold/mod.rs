@@ -222,8 +222,10 @@ impl HoldVerb {
             }
             HoldVerb::Return { quantity, units, no_restock, lines, after_shipment, hold } => {
                 let mut order = ReturnOrder::all();
-                (order.quantity, order.units) = (quantity, units);
-                (order.restock, order.lines) = (!no_restock, lines);
+                order.quantity = quantity;
+                order.units = units;
+                order.restock = !no_restock;
+                order.lines = lines;
                 order.after_shipment = after_shipment;
                 if let Some(warning) = hold.return_units(&client, console, &order).await? {
                     console.message(&warning);

@@ -186,7 +186,8 @@ async fn collapse(client: &Client, item: &str, before: &ItemLayout) -> Result<Va
         if away == 0 {
             return Ok(body);
         } else if away < least {
-            (least, until) = (away, client.deadline());
+            least = away;
+            until = client.deadline();
         } else if now() >= until {
             return Err(unfinished(format!("bucket 0 still lacks {away} of its free units")));
         }

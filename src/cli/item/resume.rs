@@ -167,7 +167,8 @@ impl ResumeFile {
         let sent = repeatable(resume_rows(&rows, global, &mut report)).await;
         let result = sent.flatten().and_then(|()| report.verdict());
         if let Err(failure) = &result {
-            (report.error, report.exit_code) = (Some(failure.to_string()), failure.exit_code());
+            report.error = Some(failure.to_string());
+            report.exit_code = failure.exit_code();
         }
         report.rows.sort_unstable_by_key(|failed| failed.place.row);
         report.print(console);

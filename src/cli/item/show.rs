@@ -61,8 +61,10 @@ async fn add_shelves(client: &Client, items: &mut [Value]) -> Result<(), CallErr
     for (item, name) in items.iter_mut().zip(&names) {
         let Some(row) = stock.get(&name.item) else { continue };
         if row.on_hand.is_some() {
-            (item["on_hand"], item["allowance"]) = (json!(row.on_hand), json!(row.allowance));
-            (item["short"], item["shipped"]) = (json!(row.short), json!(row.shipped));
+            item["on_hand"] = json!(row.on_hand);
+            item["allowance"] = json!(row.allowance);
+            item["short"] = json!(row.short);
+            item["shipped"] = json!(row.shipped);
         } else if row.short.is_some() {
             item["short"] = json!(row.short);
         }

@@ -61,7 +61,8 @@ fn returned(text: &str) -> Result<LineReturn, String> {
 impl ChangeOrderArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut change = OrderChange::default();
-        (change.returns, change.is_key_private) = (self.returns, self.order.key.key.is_none());
+        change.returns = self.returns;
+        change.is_key_private = self.order.key.key.is_none();
         for units in &mut change.returns {
             units.after_shipment |= self.after_shipment;
             units.restock &= !self.no_restock;

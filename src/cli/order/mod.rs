@@ -181,7 +181,8 @@ impl OrderVerb {
             OrderVerb::Ship(ship) => Box::pin(ship.run(client, console)).await,
             OrderVerb::Return { after_shipment, no_restock, order } => {
                 let mut all = ReturnOrder::all();
-                (all.after_shipment, all.restock) = (after_shipment, !no_restock);
+                all.after_shipment = after_shipment;
+                all.restock = !no_restock;
                 let before = order.named.one(client, OrderStage::Paid).await?;
                 let order = HoldArgs { id: before.id.clone(), key: order.key };
                 let warning = order.return_units(client, console, &all).await?;

@@ -191,9 +191,11 @@ impl ExchangeArgs {
             return Err(CliError::Usage("the old sale has no buyer: add --buyer".to_owned()));
         };
         let mut sold = sold_units_of(&old.id, selection);
-        (sold.after_shipment, sold.restock) = (self.after_shipment, !self.no_restock);
+        sold.after_shipment = self.after_shipment;
+        sold.restock = !self.no_restock;
         let mut order = self.new.order_of(buyer);
-        (order.returns, order.confirm) = (Some(sold), !self.no_confirm);
+        order.returns = Some(sold);
+        order.confirm = !self.no_confirm;
         keep_regions(client, std::slice::from_ref(old), &mut order.lines).await?;
         // The line lacks a number that its order got with the confirm.
         let whole = found.iter().find(|hold| old.cart.as_ref() == Some(&hold.id));

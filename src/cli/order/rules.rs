@@ -49,8 +49,8 @@ impl OrderRuleArgs {
         let OrderRuleArgs { ttl_ms, max_ttl_ms, max_extends, max_lifetime_ms, .. } = self;
         let hold = completed(&HoldRules { ttl_ms, max_ttl_ms, max_extends, max_lifetime_ms }, &old);
         let mut change = OrderRules::default();
-        (change.hold, change.sold_retention_ms) =
-            ((hold != old).then_some(hold), self.sold_retention);
+        change.hold = (hold != old).then_some(hold);
+        change.sold_retention_ms = self.sold_retention;
         change.hold_for_payment_ms = self.hold_for_payment;
         if change != OrderRules::default() {
             book = repeatable(client.put_order_book(&change, client.deadline())).await??;

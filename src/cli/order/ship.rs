@@ -107,8 +107,10 @@ fn pick_rows(order: &Reservation) -> Vec<Value> {
     let mut picks = Vec::from_iter(lines.map(line_row));
     picks.resize(picks.len().max(1), Value::Null);
     for pick in &mut picks {
-        (pick["id"], pick["reference"]) = (json!(order.id), json!(order.reference));
-        (pick["buyer"], pick["line_count"]) = (json!(order.buyer), json!(order.line_count));
+        pick["id"] = json!(order.id);
+        pick["reference"] = json!(order.reference);
+        pick["buyer"] = json!(order.buyer);
+        pick["line_count"] = json!(order.line_count);
         pick["unit_count"] = json!(order.unit_count);
     }
     picks

@@ -116,7 +116,8 @@ fn calls_cluster(words: &[&str]) -> bool {
         return false;
     }
     while let Some(inner) = rest.first().and_then(|word| command.find_subcommand(word)) {
-        (command, rest) = (inner, &rest[1..]);
+        command = inner;
+        rest = &rest[1..];
     }
     let last_flag = rest.last().and_then(|word| word.strip_prefix("--"));
     let lacks_argument = command.get_arguments().any(|argument| match argument.get_long() {

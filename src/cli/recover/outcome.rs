@@ -275,7 +275,8 @@ fn print_made(
 ) {
     let [file, books] = [0, 1].map(|at| paths.get(at).map(|path| path.display().to_string()));
     report["books_file"] = json!(books);
-    (report["made"], report["resume_file"]) = (json!(made), json!(file));
+    report["made"] = json!(made);
+    report["resume_file"] = json!(file);
     let RecoveredCluster { cluster_id, node, dir } = made;
     let start = format!(
         "cluster {cluster_id} with node {node} is in {dir}. Next:\n  \

@@ -125,7 +125,8 @@ fn predecessor_body(SalePredecessor { hold, returned, seats, restock }: &SalePre
             json!({"item": it.name.item, "key": it.key, "buyer": it.buyer, "region": it.region})
         }
     };
-    (body["returns"], body["restock"]) = (json!(returned), json!(restock));
+    body["returns"] = json!(returned);
+    body["restock"] = json!(restock);
     body["seats"] = json!(Some(seats).filter(|seats| !seats.is_empty()));
     without_nulls(body)
 }

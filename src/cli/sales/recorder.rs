@@ -223,7 +223,8 @@ impl<'a> SalesRecorder<'a> {
                     let has_parts = sold.iter().flat_map(|it| &it.lines).any(|it| it.included);
                     for row in call.rows.iter().filter(|row| missing.contains(row)) {
                         let row = self.rows.entry(*row).or_default();
-                        (row.has_changed, row.has_parts) = (true, has_parts);
+                        row.has_changed = true;
+                        row.has_parts = has_parts;
                     }
                     self.items.extend(sold.iter().flat_map(items_of));
                 }

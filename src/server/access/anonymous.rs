@@ -32,7 +32,8 @@ impl AnonymousCallers {
         let key = (address, tenant, agent);
         let mut all = callers.iter_mut();
         if let Some(known) = all.find(|one| (one.address, &*one.tenant, &*one.user_agent) == key) {
-            (known.calls, known.last_at) = (known.calls + 1, now);
+            known.calls = known.calls + 1;
+            known.last_at = now;
             return;
         }
         callers.sort_by_key(|one| std::cmp::Reverse(one.last_at));

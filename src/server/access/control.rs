@@ -161,7 +161,9 @@ impl AccessControl {
     /// Starts from the mark on disk, before the node takes part in a cluster.
     pub(crate) fn reset(&self, mark: AccessMark) {
         let mut table = self.table.write();
-        (table.known, table.stored, table.revision_min) = (mark, mark, mark.revision);
+        table.known = mark;
+        table.stored = mark;
+        table.revision_min = mark.revision;
         let generation = if mark == AccessMark::default() { 0 } else { self.generation() + 1 };
         self.generation.store(generation, Ordering::Release);
     }
@@ -208,7 +210,8 @@ impl AccessControl {
         });
         table.tenants = tenants.collect_tree();
         table.known = table.known.merge(mark);
-        (table.revision, table.tokens) = (mark.revision, tokens);
+        table.revision = mark.revision;
+        table.tokens = tokens;
         self.limits_placements.store(limits_placements, Ordering::Relaxed);
         self.has_several_tenants.store(table.tenants.len() > 1, Ordering::Relaxed);
         self.generation.fetch_add(1, Ordering::Release);

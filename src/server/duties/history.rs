@@ -60,13 +60,15 @@ impl HistoryKeeper {
                 is_settled = false;
             } else if !(is_idle && is_settled && now == minute) {
                 let mut request = UpkeepRequest::of(replica.read().ledger.history());
-                (request.rescans, request.flushes) = (is_idle || now != minute, is_idle);
+                request.rescans = is_idle || now != minute;
+                request.flushes = is_idle;
                 if std::mem::replace(&mut minute, now) != now {
                     request.checks = self.due_for_check(now);
                 }
                 let progress = self.files.keep_up(request).await;
                 replica.drop_saved_volumes(&progress.saved);
-                (has_more, is_settled) = (progress.has_more, progress.is_settled);
+                has_more = progress.has_more;
+                is_settled = progress.is_settled;
             }
             // Half a tick at least, so that a steady stream of volumes never looks idle.
             let until = runtime::next_tick(runtime::now() + REST_TICK / 2, REST_TICK);

@@ -208,7 +208,8 @@ impl ShardWalk {
         }
         self.block_after = block.span.after;
         if self.entries.is_empty() {
-            (self.index, self.rows) = (self.block_after, 0);
+            self.index = self.block_after;
+            self.rows = 0;
         }
         Ok(block.bytes.len().max(BLOCK_BYTES_MIN))
     }

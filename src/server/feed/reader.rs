@@ -169,7 +169,8 @@ impl EventFeed {
                 return Err(unavailable("This node is stopping."));
             }
             let unfinished = self.fill(page, query).await?;
-            (page.more, fruitless) = (unfinished > 0, fruitless + unfinished);
+            page.more = unfinished > 0;
+            fruitless = fruitless + unfinished;
             if !page.more && runtime::now() < pause_until {
                 runtime::sleep_until(pause_until).await;
             }

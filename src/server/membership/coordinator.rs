@@ -55,8 +55,13 @@ pub(super) struct Announcement {
 
 impl Coordinator {
     pub(crate) fn new(router: Arc<Router>) -> Coordinator {
-        let (learned, announcements, process) = Default::default();
-        Coordinator { router, dismissed: watch::Sender::new(None), learned, announcements, process }
+        Coordinator {
+            router,
+            dismissed: watch::Sender::new(None),
+            learned: Mutex::default(),
+            announcements: Mutex::default(),
+            process: OnceLock::new(),
+        }
     }
 
     /// Records that the roster lists this node as removed.

@@ -83,7 +83,9 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
         None => {}
         Some(leaver) if can_keep_vote(leaver, view) => {
             if let Some(seat) = roster.nodes.get_mut(&leaver) {
-                (seat.role, seat.drained, seat.since) = (RosterRole::Voter, false, now);
+                seat.role = RosterRole::Voter;
+                seat.drained = false;
+                seat.since = now;
             }
             note = format!("{note}: node {leaver} votes as before");
         }
@@ -94,7 +96,9 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
             // Only a removal remains to be done, even if the operation was a replacement.
             if let Some(operation) = roster.operations.get_mut(&id) {
                 operation.kind = OperationKind::Remove;
-                (operation.node, operation.replaces, operation.ticket) = (leaver, None, None);
+                operation.node = leaver;
+                operation.replaces = None;
+                operation.ticket = None;
             }
             enter_step(roster, id, OperationStep::Forget, "", now);
             state = OperationState::Queued;
@@ -102,7 +106,9 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
         }
     }
     if let Some(operation) = roster.operations.get_mut(&id) {
-        (operation.state, operation.note, operation.changed_at) = (state, note, now);
+        operation.state = state;
+        operation.note = note;
+        operation.changed_at = now;
     }
 }
 

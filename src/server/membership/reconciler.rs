@@ -68,16 +68,15 @@ impl Reconciler {
         coordinator: Arc<Coordinator>,
         stop: watch::Receiver<bool>,
     ) -> Reconciler {
-        let (driven_at, last_logged, settled) = Default::default();
         Reconciler {
             shard,
             coordinator,
             stop,
-            driven_at,
+            driven_at: None,
             readers_need: None,
             history: HistoryWait::default(),
-            last_logged,
-            settled,
+            last_logged: String::new(),
+            settled: None,
         }
     }
 
@@ -500,7 +499,8 @@ mod tests {
             let mut roster = cluster.roster_with(THIRD, RosterRole::Learner);
             roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").role = RosterRole::Removed;
             let mut replace = operation(OperationKind::Replace, OperationStep::Learn);
-            (replace.state, replace.replaces) = (OperationState::Queued, Some(NodeId(2)));
+            replace.state = OperationState::Queued;
+            replace.replaces = Some(NodeId(2));
             roster.operations.insert(1, replace);
             let started = advanced(&mut reconciler(&cluster), &roster).await;
             assert_eq!((started.kind, started.replaces), (OperationKind::Add, None));

@@ -119,9 +119,14 @@ impl Network {
         limits: PeerLimits,
         taken_bytes_max: LaneBytes,
     ) -> Network {
-        let (counters, addresses) = Default::default();
-        let inner =
-            NetworkShared { transport, local, limits, taken_bytes_max, counters, addresses };
+        let inner = NetworkShared {
+            transport,
+            local,
+            limits,
+            taken_bytes_max,
+            counters: Counters::default(),
+            addresses: AddressBook::default(),
+        };
         Network { inner: Arc::new(inner) }
     }
 

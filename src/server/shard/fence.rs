@@ -98,8 +98,15 @@ impl Pause {
 
 impl Fence {
     pub(crate) fn new(group: Group, pause_after: Duration, lease: Duration) -> Fence {
-        let (closed, pause, barred, abstains) = Default::default();
-        Fence { group, pause_after, lease, closed, pause, barred, abstains }
+        Fence {
+            group,
+            pause_after,
+            lease,
+            closed: Mutex::default(),
+            pause: Mutex::default(),
+            barred: Mutex::default(),
+            abstains: Mutex::default(),
+        }
     }
 
     /// Returns this node's leadership, fresh or not.

@@ -39,7 +39,8 @@ impl Agenda {
     pub(super) fn note_change(&mut self, bucket: BucketRef, now: Instant) {
         self.add(bucket, now);
         let Some(entry) = self.entries.get_mut(&bucket) else { return };
-        (entry.has_changed, entry.recent_until) = (true, now + RECENT);
+        entry.has_changed = true;
+        entry.recent_until = now + RECENT;
         if let Some(later) = entry.due.filter(|due| *due > now) {
             self.queue.remove(&(later, bucket));
             self.schedule(bucket, now);
@@ -61,7 +62,8 @@ impl Agenda {
         }
         let (_, bucket) = self.queue.pop_first()?;
         let entry = self.entries.get_mut(&bucket)?;
-        (entry.due, entry.has_changed) = (None, false);
+        entry.due = None;
+        entry.has_changed = false;
         Some(bucket)
     }
 

@@ -57,8 +57,16 @@ impl Balancer {
         exchange: Arc<StockExchange>,
         stop: watch::Receiver<bool>,
     ) -> Balancer {
-        let (agenda, leadership, led_at, pass_from, slow_pass_at) = Default::default();
-        Balancer { shard, exchange, stop, agenda, leadership, led_at, pass_from, slow_pass_at }
+        Balancer {
+            shard,
+            exchange,
+            stop,
+            agenda: Arc::default(),
+            leadership: None,
+            led_at: None,
+            pass_from: ItemCursor::default(),
+            slow_pass_at: None,
+        }
     }
 
     /// Balances until the node stops.
@@ -86,7 +94,9 @@ impl Balancer {
         let mut agenda = self.agenda.lock();
         if std::mem::replace(&mut self.leadership, leadership) != leadership {
             agenda.buckets().for_each(|bucket| self.exchange.meter.end_rate(bucket));
-            (self.led_at, self.pass_from, self.slow_pass_at) = Default::default();
+            self.led_at = None;
+            self.pass_from = ItemCursor::default();
+            self.slow_pass_at = None;
         }
         if leadership.is_none() {
             agenda.expire(now);

@@ -79,8 +79,14 @@ impl Delivery {
         exchange: Arc<StockExchange>,
         stop: watch::Receiver<bool>,
     ) -> Delivery {
-        let (attempts, at, layouts) = Default::default();
-        Delivery { shard, exchange, stop, attempts, at, layouts }
+        Delivery {
+            shard,
+            exchange,
+            stop,
+            attempts: Attempts::default(),
+            at: DutyCursor::default(),
+            layouts: LayoutUpkeep::default(),
+        }
     }
 
     /// Delivers until the node stops.

@@ -34,9 +34,15 @@ impl StockExchange {
         limits: TransferLimits,
         policy: Arc<dyn StockPolicy>,
     ) -> Self {
-        let (meter, verdicts, changed_items) = Default::default();
         let waiters = StockWaiters::new(limits);
-        StockExchange { router, waiters, policy, meter, verdicts, changed_items }
+        StockExchange {
+            router,
+            waiters,
+            policy,
+            meter: StockMeter::default(),
+            verdicts: VerdictCache::default(),
+            changed_items: Mutex::default(),
+        }
     }
 
     pub(crate) fn traffic(&self) -> StockTraffic {

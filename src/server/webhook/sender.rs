@@ -175,7 +175,8 @@ impl WebhookSender {
         spec: &WebhookSpec,
         request: Request<Bytes>,
     ) -> Result<(), WebhookFailure> {
-        (self.progress.last_attempt_at, self.progress.last_status) = (Some(host.wall_time()), None);
+        self.progress.last_attempt_at = Some(host.wall_time());
+        self.progress.last_status = None;
         let (status, retry_after) = match host.post(request).await {
             PostOutcome::Response { status, retry_after } => (status, retry_after),
             PostOutcome::Failed { failure, cause } => {
@@ -198,7 +199,8 @@ impl WebhookSender {
     /// Moves the cursor. `pending_since` stays until the next read, so that the lag of a webhook
     /// with a backlog does not drop to zero between two deliveries.
     fn reach(&mut self, cursor: EventCursor, spec: &WebhookSpec) {
-        (self.progress.cursor, self.progress.failures) = (cursor, 0);
+        self.progress.cursor = cursor;
+        self.progress.failures = 0;
         if self.progress.failure.take().is_some() {
             crate::info!(tenant = spec.tenant, webhook = spec.name, "the webhook works again");
         }

@@ -53,7 +53,8 @@ impl TrustedAuthorities {
             && new != *old
             && let Ok(roots) = new.roots()
         {
-            (self.config, *old) = (tls::api_client(roots), new);
+            self.config = tls::api_client(roots);
+            *old = new;
         }
         Arc::clone(&self.config)
     }

@@ -277,7 +277,8 @@ impl Events {
         let EventPage { events, next, more } =
             serde_json::from_value(body).map_err(|e| not_a("a page of events", e))?;
         self.unread = events.into_iter().map(Event::completed).collect();
-        (self.page_end, self.more) = (next, more);
+        self.page_end = next;
+        self.more = more;
         Ok(true)
     }
 }

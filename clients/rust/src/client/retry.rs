@@ -216,7 +216,8 @@ impl Client {
                     return RetryOutcome { result, unanswered: state.is_in_doubt(), problem: None };
                 }
                 Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
-                    (state.reached, state.met_gateway) = (true, true);
+                    state.reached = true;
+                    state.met_gateway = true;
                     redirects += 1;
                     state.last = format!("redirected to {leader}");
                     self.shared.addresses.learn(request.route.as_deref(), &leader);
@@ -341,7 +342,8 @@ impl Client {
                 return Some(Duration::from_secs(wait_s.unwrap_or(0)).min(pause_max));
             }
             AttemptFailure::Foreign(problem) => {
-                (state.last, state.met_gateway) = (format!("{node}: {problem}"), true);
+                state.last = format!("{node}: {problem}");
+                state.met_gateway = true;
                 // A peer port answers 421 too, and another address may serve.
                 if !problem.comes_from_the_wrong_place() {
                     state.problem = Some(problem);

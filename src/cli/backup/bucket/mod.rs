@@ -39,8 +39,12 @@ impl S3Bucket {
         let address = settings::credentials().and_then(|_| url.locate()).map_err(invalid)?;
         let origin = address.base_url().origin().ascii_serialization();
         let transport = S3Transport::new(origin, console, bar).map_err(invalid)?;
-        let (lacks_conditions, is_interrupted) = Default::default();
-        Ok(S3Bucket { address, transport, lacks_conditions, is_interrupted })
+        Ok(S3Bucket {
+            address,
+            transport,
+            lacks_conditions: AtomicBool::new(false),
+            is_interrupted: AtomicBool::new(false),
+        })
     }
 
     /// Makes a multipart upload stop after its present part, and delete its parts.

@@ -157,8 +157,14 @@ impl S3Transport {
         }
         let connector = Connector::with_timeouts(authorities, CONNECT_TIMEOUT, SILENCE_MAX);
         let pool = connector.into_pool(SILENCE_MAX);
-        let (has_answered, is_down) = Default::default();
-        Ok(S3Transport { pool, origin, console, bar, has_answered, is_down })
+        Ok(S3Transport {
+            pool,
+            origin,
+            console,
+            bar,
+            has_answered: AtomicBool::new(false),
+            is_down: AtomicBool::new(false),
+        })
     }
 
     /// Sends an idempotent request. Returns the first response that is not a passing failure.

@@ -42,8 +42,16 @@ pub(super) struct ObjectUpload<'a> {
 impl<'a> ObjectUpload<'a> {
     pub(super) fn new(bucket: &'a S3Bucket, path: &'a Path, expected_bytes: u64) -> Self {
         let part_bytes = PART_BYTES_MIN.max(expected_bytes / PARTS_MAX) as usize;
-        let (part, id, etags, has_conflict) = Default::default();
-        ObjectUpload { bucket, path, expected_bytes, part_bytes, part, id, etags, has_conflict }
+        ObjectUpload {
+            bucket,
+            path,
+            expected_bytes,
+            part_bytes,
+            part: Vec::new(),
+            id: None,
+            etags: Vec::new(),
+            has_conflict: false,
+        }
     }
 
     /// Does the work of [`RemoteFiles::create`].

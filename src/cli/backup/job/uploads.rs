@@ -79,9 +79,16 @@ impl BackupRun {
         let follows = self.job != BackupJob::Base;
         let after = writer.resume_point().filter(|_| follows).map(<[_]>::to_vec);
         let query = StreamQuery { cluster_id: writer.cluster_id(), after, follows };
-        let (waiting, needs_base, has_stored, stored) = Default::default();
         let writer = Arc::new(Mutex::new(writer));
-        let job = &BucketJob { run: self, store, writer, waiting, needs_base, has_stored, stored };
+        let job = &BucketJob {
+            run: self,
+            store,
+            writer,
+            waiting: Cell::new(0),
+            needs_base: Cell::new(false),
+            has_stored: Cell::new(false),
+            stored: Notify::new(),
+        };
         let (files, queue) = mpsc::channel(WAITING_MAX);
         let mut streams = StreamCutter { job, nodes, query, cutter: FileCutter::default(), files };
         let mut uploads = pin!(job.upload_all(queue));
@@ -135,7 +142,10 @@ impl StreamCutter<'_> {
             };
             streams += 1;
             match self.copy(&mut stream).await? {
-                None if follows => (self.query.after, self.cutter) = (None, FileCutter::default()),
+                None if follows => {
+                    self.query.after = None;
+                    self.cutter = FileCutter::default();
+                }
                 None => return Ok(()),
                 Some(cause) if !follows && streams >= self.nodes.count() => {
                     return Err(CliError::Unavailable(format!("no file was written: {cause}")));

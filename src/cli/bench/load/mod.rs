@@ -69,7 +69,8 @@ impl LoadPlan {
         if bench.is_spread() {
             requests = requests.spread(bench.regions.into(), bench.skew.into());
         }
-        (requests.goods, requests.items) = (bench.goods, bench.items);
+        requests.goods = bench.goods;
+        requests.items = bench.items;
         LoadPlan {
             mode: bench.mode,
             requests,

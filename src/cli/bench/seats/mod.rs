@@ -152,7 +152,8 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
         if let Some(base) = baseline {
             part = part.with("of_availability", "ratio to availability", rounded(rate / base), "");
         }
-        (all, baseline) = (all.part(name, name, part), baseline.or(Some(rate)));
+        all = all.part(name, name, part);
+        baseline = baseline.or(Some(rate));
     }
     testbed.stop().await?;
     Ok(all)

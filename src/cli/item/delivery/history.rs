@@ -238,7 +238,8 @@ async fn begin_trace(
     match list(client, item, &query).await {
         Ok(AdjustmentList { adjustments, next_cursor: None, forgotten_until, .. }) => {
             trace.count(&adjustments, reason);
-            (trace.is_searched, is_complete) = (true, forgotten_until.is_none());
+            trace.is_searched = true;
+            is_complete = forgotten_until.is_none();
         }
         // More bookings than fit a page.
         Ok(_) => {}

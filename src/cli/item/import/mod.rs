@@ -143,7 +143,8 @@ impl ImportArgs {
         report.notes.extend(notes.into_iter().map(|(_, note)| note).inspect(print));
         let result = sent.flatten().and_then(|()| report.verdict());
         if let Err(failure) = &result {
-            (report.error, report.exit_code) = (Some(failure.to_string()), failure.exit_code());
+            report.error = Some(failure.to_string());
+            report.exit_code = failure.exit_code();
         }
         report.rows.sort_unstable_by_key(|reported| reported.row);
         report.print(console);

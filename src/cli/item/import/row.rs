@@ -284,7 +284,8 @@ async fn update(
                 column.write(&mut lowered, &change.to);
             }
         }
-        (revision, definition) = (revision_of(&lowered)?, definition_of(&lowered));
+        revision = revision_of(&lowered)?;
+        definition = definition_of(&lowered);
     }
     // Unchanged rules are written too: an interrupted import may have left them on their way.
     let awaits_copies =

@@ -111,7 +111,8 @@ impl From<Throttled> for HttpError {
         let (name, ..) = describe(policy);
         let detail = format!("{} Retry with the same key in {wait_s} s.", limit_reached(throttled));
         let mut failure = HttpError::new(TOO_MANY_REQUESTS, detail).with_reason(name);
-        (failure.problem.limit, failure.throttled) = (Some(quota), Some(Box::new(throttled)));
+        failure.problem.limit = Some(quota);
+        failure.throttled = Some(Box::new(throttled));
         failure
     }
 }

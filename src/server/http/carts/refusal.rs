@@ -81,7 +81,8 @@ pub(super) async fn of_refused_line(
     let advice =
         format!("The {} was released; a new attempt needs a fresh key.", order.limits().noun);
     problem.detail = format!("{} {advice}", problem.detail).into();
-    (problem.retryable, problem.retry_same_key) = (false, false);
+    problem.retryable = false;
+    problem.retry_same_key = false;
     failure
 }
 
@@ -124,7 +125,8 @@ fn of_ordered(mut failure: HttpError, at: usize, line: &Place) -> HttpError {
     // A resumed cart knows a deleted part only by its number.
     let name = if item.is_empty() { String::new() } else { format!(" (`{item}`)") };
     problem.detail = format!("A part of the bundle{name}: {}", problem.detail).into();
-    (problem.line, problem.item) = (Some(at), Some(item.clone()).filter(|it| !it.is_empty()));
+    problem.line = Some(at);
+    problem.item = Some(item.clone()).filter(|it| !it.is_empty());
     failure
 }
 
@@ -154,7 +156,8 @@ async fn reviewed(
             order.limits().noun,
             name.item
         );
-        (failure.problem.retryable, failure.problem.detail) = (false, detail.into());
+        failure.problem.retryable = false;
+        failure.problem.detail = detail.into();
     }
     failure
 }

@@ -224,7 +224,8 @@ impl HoldBody {
         let note = view.note.clone();
         let facts = view.facts.take();
         let mut body = HoldBody::basic(view, facts.as_deref(), positions);
-        (body.pay_by, body.pay_in_ms) = (pay_by.map(time), pay_in_ms);
+        body.pay_by = pay_by.map(time);
+        body.pay_in_ms = pay_in_ms;
         if body.state == HoldStateName::Released {
             body.release_reason = note;
         } else {
@@ -234,17 +235,21 @@ impl HoldBody {
             body.cart = facts.line.map(|line| line.cart.to_string());
             body.gathering = facts.is_gathering;
             body.renews = facts.renews.map(|id| id.to_string());
-            (body.line_count, body.ships) = (line_count, facts.never_ships.then_some(false));
-            (body.changes, body.change) = (facts.changes.map(|it| it.count), facts.added_by);
+            body.line_count = line_count;
+            body.ships = facts.never_ships.then_some(false);
+            body.changes = facts.changes.map(|it| it.count);
+            body.change = facts.added_by;
             body.wait_ms = facts.wait.map(|wait| wait.wait_ms);
             body.offered_at = facts.wait.and_then(|wait| wait.offered_at).map(Timestamp);
-            (body.adjacent, body.ahead) = (facts.adjacent, facts.ahead);
+            body.adjacent = facts.adjacent;
+            body.ahead = facts.ahead;
             body.units = facts.units;
             let goods = facts.erased.into_iter().flat_map(|it| it.goods);
             body.undeliverable
                 .extend(goods.map(|(item, quantity)| UndeliverableBody { item, quantity }));
             if let Some(bundle) = facts.bundle {
-                (body.included, body.returning) = (bundle.is_part(), bundle.is_returning());
+                body.included = bundle.is_part();
+                body.returning = bundle.is_returning();
                 body.stayed_sold = bundle.stayed_sold();
             }
         }
@@ -293,7 +298,8 @@ impl HoldBody {
             let to_ship = is_paid_order.then(|| if is_sold { line.units_to_ship() } else { 0 });
             let mut billable = None;
             if !view.has_own_units() {
-                (line.expires_at, billable) = (view.expires_at, view.billable(&line));
+                billable = view.billable(&line);
+                line.expires_at = view.expires_at;
             }
             HoldBody { to_ship, billable, ..HoldBody::new(line, positions) }
         };

@@ -107,7 +107,8 @@ pub(super) async fn list(
         if is_open && !found.holds.is_empty() {
             meaning = PlusMeaning::Plus;
         } else if is_open && found.next.is_none() {
-            (meaning, point) = (PlusMeaning::Space, SearchPoint::default());
+            meaning = PlusMeaning::Space;
+            point = SearchPoint::default();
             continue;
         }
         break found;

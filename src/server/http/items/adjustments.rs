@@ -80,8 +80,12 @@ pub(crate) fn list_doc() -> RouteDoc {
 fn adjustment(view: AdjustmentView) -> ItemAdjustment {
     let AdjustmentView { at, delta, set_total, region, report, reason, number: _ } = view;
     let mut entry = ItemAdjustment::default();
-    (entry.at, entry.region, entry.reason) = (response::time(at), region, reason);
-    (entry.delta, entry.set_total, entry.allowance) = (delta, set_total, report.allowance);
+    entry.at = response::time(at);
+    entry.region = region;
+    entry.reason = reason;
+    entry.delta = delta;
+    entry.set_total = set_total;
+    entry.allowance = report.allowance;
     (entry.on_hand, entry.shipped) = report.counted.map(|it| (it.on_hand, it.shipped)).unzip();
     entry
 }

@@ -145,7 +145,8 @@ impl StockBody {
     fn limit_by(&mut self, part: &BundlePart, stock: &PartStock) {
         let allowed = stock.available / part.quantity;
         if allowed < self.available {
-            (self.available, self.limited_by) = (allowed, Some(part.item.clone()));
+            self.available = allowed;
+            self.limited_by = Some(part.item.clone());
             self.on_request = self.on_request.map(|units| units.min(allowed));
         }
         if !matches!(self.state, SaleState::OnSale | SaleState::SoldOut) {

@@ -85,7 +85,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
             .lines_of_all(&found.orders, consistency, deadline)
             .await
             .map_err(failed)?;
-        (page, from) = (found.orders.into_iter().zip(lines).collect(), found.next);
+        page = found.orders.into_iter().zip(lines).collect();
+        from = found.next;
         if judges_lines {
             state.gateway.drop_shipped(&mut page, deadline).await;
         }

@@ -192,7 +192,8 @@ impl HttpError {
                 .for_each(|error| error.field = format!("{list}.{at}.{}", error.field));
             *problem = validation(errors);
         }
-        (problem.line, problem.item) = (Some(at), Some(item.to_owned()));
+        problem.line = Some(at);
+        problem.item = Some(item.to_owned());
         self
     }
 

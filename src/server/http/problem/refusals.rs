@@ -195,7 +195,9 @@ fn stored(why: Refusal) -> HttpError {
     }
     let problem = &mut *failure.problem;
     problem.detail.to_mut().push_str(" This refusal is final: a new attempt needs a fresh key.");
-    (problem.is_final, problem.retryable, problem.retry_same_key) = (true, false, false);
+    problem.is_final = true;
+    problem.retryable = false;
+    problem.retry_same_key = false;
     failure
 }
 

@@ -93,7 +93,8 @@ fn complete(failure: &mut HttpError, sent: &Json<'_>) {
         }
     }
     let ProblemBody { errors, detail, .. } = violations.problem();
-    (problem.errors, problem.detail) = (errors, detail);
+    problem.errors = errors;
+    problem.detail = detail;
 }
 
 /// Restates the errors of a problem from the ledger in terms of the request.

@@ -60,7 +60,8 @@ pub(crate) fn on_request(available: u64) -> HttpError {
 pub(crate) fn units_taken(units: Vec<String>, may_return: bool) -> HttpError {
     let detail = format!("Not free: {}. Nothing was taken; choose others.", units.join(", "));
     let mut failure = HttpError::new(UNITS_TAKEN, detail);
-    (failure.problem.units, failure.problem.retryable) = (Some(units), may_return);
+    failure.problem.units = Some(units);
+    failure.problem.retryable = may_return;
     failure
 }
 

@@ -128,7 +128,8 @@ impl FileCutter {
         partial.bytes = partial.file.seek(SeekFrom::Start(offset))?;
         partial.append(&BackupFrame::End(end.clone()))?;
         let after = head.after.replace(end.indexes());
-        (head.page_bytes, self.began) = (0, Some(end.to));
+        head.page_bytes = 0;
+        self.began = Some(end.to);
         let start = FileStart { cluster_id: head.cluster_id, after };
         Ok(Some(CutFile { file: partial.file, start, end, bytes: partial.bytes }))
     }

@@ -311,7 +311,8 @@ impl FileSummary {
         if is_encrypted
             && let Some((label, bytes)) = FileLabel::read(&raw.part(0..LABEL_BYTES_MAX)?)?
         {
-            (self.head, self.recipients) = (Some(label.start), label.recipients);
+            self.head = Some(label.start);
+            self.recipients = label.recipients;
             return match raw.bytes.cmp(&bytes) {
                 Ordering::Less => Err(FileFault::Cut(raw.bytes)),
                 Ordering::Equal => Ok(label.end),

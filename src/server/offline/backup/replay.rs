@@ -168,7 +168,8 @@ impl BackupState {
                         return Err(LogStop::Until);
                     }
                     if self.advance_to(mark, sink)? && !std::mem::replace(&mut is_counted, true) {
-                        (self.head, self.logs) = (head.clone(), self.logs + 1);
+                        self.head = head.clone();
+                        self.logs = self.logs + 1;
                     }
                 }
                 BackupFrame::Head(_)
@@ -245,7 +246,8 @@ fn load_base(
                 let ledger = load_pages(&mut reader, loader, pages, progress)?;
                 require_digest(&ledger, shard, &end)?;
                 let at = usize::from(shard.0);
-                (ledgers[at], reached[at]) = (ledger, end.position.index);
+                ledgers[at] = ledger;
+                reached[at] = end.position.index;
             }
             BackupFrame::Entries { shard, entries } if shard.0 < head.settings.shards => {
                 let at = usize::from(shard.0);

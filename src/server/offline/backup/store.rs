@@ -205,7 +205,8 @@ impl Read for RawFile {
             RawSource::Object { bucket, path, at, fetched } => {
                 if position == *at + fetched.len() as u64 && position < self.bytes {
                     let next = bucket.read(path, position..position + RANGE_BYTES);
-                    (*at, *fetched) = (position, next.map_err(io::Error::other)?.0);
+                    *fetched = next.map_err(io::Error::other)?.0;
+                    *at = position;
                 }
                 (&fetched[(position - *at) as usize..]).read(buffer)?
             }

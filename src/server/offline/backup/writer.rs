@@ -180,7 +180,9 @@ impl BackupWriter {
     pub fn start_over(&mut self) -> Result<(), BackupFileError> {
         let dir = self.directory.store.path.clone();
         require_volume(&dir, self.device).map_err(|error| write_fault(error).at(&dir))?;
-        (self.cutter, self.resume, self.lock) = (FileCutter::default(), None, None);
+        self.cutter = FileCutter::default();
+        self.resume = None;
+        self.lock = None;
         self.lock = Some(create_and_lock(&dir, self.job)?);
         Ok(())
     }
@@ -242,7 +244,8 @@ impl BackupWriter {
             self.unfinished = Some((file, sum));
             return Err(error);
         }
-        (self.cluster_id, self.resume) = (Some(cut.start.cluster_id), Some(cut.end.indexes()));
+        self.cluster_id = Some(cut.start.cluster_id);
+        self.resume = Some(cut.end.indexes());
         self.chain.push(&file.path, file.is_base, file.bytes);
         Ok(file)
     }

@@ -76,7 +76,8 @@ pub(super) fn inspect(
         let file_bytes = store.bytes_on_disk(turn).unwrap_or(0);
         let mut database = DatabaseFacts { name, file_bytes, ..DatabaseFacts::default() };
         if let Err((state, why)) = check(&mut database, &store, turn, shard, identity, options) {
-            (database.state, database.why) = (state, Some(why));
+            database.state = state;
+            database.why = Some(why);
         }
         database
     };
@@ -108,7 +109,8 @@ fn check(
     facts.index = header.state.position.map(|at| at.index.0);
     facts.ledger_now_ms = Some(header.state.ledger_now.0);
     facts.digest = Some(format!("{:032x}", header.state.digest));
-    (facts.pages, facts.page_bytes) = (header.page_count, header.page_bytes);
+    facts.pages = header.page_count;
+    facts.page_bytes = header.page_bytes;
     let members =
         StoredMembers::read(&header).map_err(|error| damaged(format!("its members: {error}")))?;
     facts.voters = members.voters.iter().map(|node| node.0).collect();

@@ -109,7 +109,8 @@ impl ClusterRegroup {
             ))
         })?;
         let identity = &mut recovery.old.identity;
-        (identity.settings.shards, identity.rule) = (plan.shards, HomeRule::Tenant);
+        identity.settings.shards = plan.shards;
+        identity.rule = HomeRule::Tenant;
         Ok(recovery)
     }
 }
@@ -185,7 +186,8 @@ fn moves(ledgers: &[Ledger], new: Homes) -> BTreeMap<String, TenantMove> {
     for item in ledgers.iter().flat_map(Ledger::stock_items).filter(|item| item.is_home) {
         let [from, home] = [old, new].map(|homes| homes.of(item.name.borrowed()));
         let tenant = tenants.entry(item.name.tenant).or_default();
-        (tenant.home, tenant.items) = (home, tenant.items + 1);
+        tenant.home = home;
+        tenant.items = tenant.items + 1;
         tenant.moved += usize::from(from != home);
     }
     tenants

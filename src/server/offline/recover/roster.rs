@@ -66,13 +66,16 @@ pub(super) fn reset(ledgers: &mut [Ledger], own: &MemberSpec) -> Result<(), Stri
     }
     let mut roster = known.clone();
     for seat in roster.nodes.values_mut().filter(|seat| seat.role != RosterRole::Removed) {
-        (seat.role, seat.drained, seat.since) = (RosterRole::Removed, false, now);
+        seat.role = RosterRole::Removed;
+        seat.drained = false;
+        seat.since = now;
     }
     let open = roster.operations.values_mut().filter(|operation| !operation.state.has_ended());
     for operation in open {
         operation.state = OperationState::Cancelled;
         operation.note = "its cluster lost its quorum; this one was made of what was left".into();
-        (operation.ticket, operation.changed_at) = (None, now);
+        operation.ticket = None;
+        operation.changed_at = now;
     }
     roster.nodes.insert(own.node, voter_seat(own, now));
     roster.next_node = own.node.0 + 1;

@@ -199,7 +199,8 @@ fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), u
         let send = SendStock { from, to, quantity, acked, if_sent, same_region, bound };
         let answer = apply_command(ledgers, donor.shard, Command::SendStock(send));
         if let Some(Answer::Sent { sent: units, floor_sent: floor }) = answer {
-            (sent, floor_sent) = (units, floor);
+            sent = units;
+            floor_sent = floor;
         }
     }
     let accept = AcceptStock { to: at(to), from, sent, floor_sent };

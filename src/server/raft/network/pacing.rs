@@ -148,7 +148,8 @@ impl StreamPacer {
         drop(state);
         while self.timer.as_mut().is_none_or(|timer| timer.poll_unpin(cx).is_ready()) {
             if runtime::now() >= until {
-                (self.held_until, self.timer) = (None, None);
+                self.held_until = None;
+                self.timer = None;
                 return false;
             }
             self.timer = Some(runtime::sleep_until(until).boxed());

@@ -27,7 +27,8 @@ impl Gateway {
         let mut pace = ReadPace::before(deadline);
         while runtime::now() < deadline {
             let step = self.read_local(shard, |ledger| ledger.hold_list_step(rest))?;
-            (rest.after, rest.limit) = (step.next, rest.limit - step.holds.len());
+            rest.after = step.next;
+            rest.limit = rest.limit - step.holds.len();
             holds.extend(step.holds);
             if step.next.is_none() {
                 return Some(holds);

@@ -62,7 +62,8 @@ impl Gateway {
         while let Some(step) =
             self.read_local(home, |it| it.adjustments_step((name, reason), before, limit)).flatten()
         {
-            (before, limit) = (step.before, limit - step.views.len());
+            before = step.before;
+            limit = limit - step.views.len();
             newer.extend(step.views);
             if limit == 0 {
                 return Ok(Some(newer));

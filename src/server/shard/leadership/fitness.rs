@@ -186,7 +186,8 @@ impl Fitness {
     /// Records the duration of the log's last sync, and the age of its oldest unsynced append.
     pub(crate) fn note_disk(&self, sync: Duration, unsynced_for: Duration) {
         let mut all = self.0.lock();
-        (all.sync, all.unsynced_for) = (sync, unsynced_for);
+        all.sync = sync;
+        all.unsynced_for = unsynced_for;
     }
 
     /// Records that a timer was `late`, while its thread computed for `computed`.

@@ -54,7 +54,9 @@ impl EventTail {
     /// Drops the open block and continues after `index`.
     pub(super) fn restart_at(&mut self, index: u64) {
         self.open.clear();
-        (self.open_after, self.end, self.quiet_after) = (index, index, index);
+        self.open_after = index;
+        self.end = index;
+        self.quiet_after = index;
     }
 
     /// Drops the open block and continues after `quiet`, whose entries are known to have no events.

@@ -103,7 +103,8 @@ impl ShardEvents {
             open.sync()?;
         }
         if let Some(last) = record.files.lock().last_mut() {
-            (last.span.through, last.bytes) = (block.span.through, offset + bytes);
+            last.span.through = block.span.through;
+            last.bytes = offset + bytes;
         }
         *record.open.lock() = Some(open);
         Ok(())

@@ -37,9 +37,13 @@ impl VolumeSource {
     pub(super) fn new() -> VolumeSource {
         let ledger = Ledger::new(ShardId(0), settings());
         let mut source = VolumeSource { ledger, settings: settings(), keys: 0 };
-        let (regions, definition) = Default::default();
-        let define =
-            Define { name: name(), total: Some(1), regions, definition, if_revision: None };
+        let define = Define {
+            name: name(),
+            total: Some(1),
+            regions: Default::default(),
+            definition: Default::default(),
+            if_revision: None,
+        };
         source.apply(vec![Command::Define(define), set_history(HISTORY_MS_MAX)]);
         source
     }

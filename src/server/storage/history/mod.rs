@@ -73,8 +73,15 @@ impl HistoryStore {
     ) -> io::Result<HistoryStore> {
         let writer = PageWorker::named("history-write")?;
         let reader = PageWorker::named("history-read")?;
-        let (cache, recent) = Default::default();
-        Ok(HistoryStore { disk, data_dir, free_bytes_min, writer, reader, cache, recent })
+        Ok(HistoryStore {
+            disk,
+            data_dir,
+            free_bytes_min,
+            writer,
+            reader,
+            cache: lsm::BlockCache::default(),
+            recent: Arc::default(),
+        })
     }
 
     pub(crate) fn shard(&self, shard: ShardId, settings: &Settings) -> Arc<ShardHistory> {

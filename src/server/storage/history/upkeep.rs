@@ -158,7 +158,8 @@ impl ShardHistory {
         health.unobtainable.retain(|name| missing.binary_search(name).is_ok());
         health.coverage = IndexCoverage { end: request.end, gaps };
         health.has_reasons = state.outdated.is_empty();
-        (health.missing, health.error) = (missing, error);
+        health.missing = missing;
+        health.error = error;
         UpkeepProgress { saved, has_more, is_settled: is_settled && state.unflushed == 0 }
     }
 
@@ -183,7 +184,8 @@ impl ShardHistory {
             crate::error!(dir = %self.files.dir.display(), deleted, "volumes were deleted");
             self.health.lock().damages += deleted as u64;
         }
-        (state.stored, state.is_scanned) = (found, true);
+        state.stored = found;
+        state.is_scanned = true;
         Ok(())
     }
 
@@ -394,7 +396,9 @@ impl ShardHistory {
         self.health.lock().coverage = IndexCoverage::default();
         *self.index.write() = None;
         self.faults.lock().index = None;
-        (state.indexed, state.outdated, state.unflushed) = Default::default();
+        state.indexed.clear();
+        state.outdated.clear();
+        state.unflushed = 0;
         let Some(dir) = self.index_dir() else { return Ok(()) };
         // Without this file, the next start discards whatever an interrupted removal leaves.
         if_exists(fs::remove_file(dir.join("current")))?;

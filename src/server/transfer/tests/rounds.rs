@@ -72,8 +72,8 @@ fn item_is_sold_out_only_if_a_second_reading_shows_no_new_credit() {
         let three = Three::start().await;
         let levels = create_levels(&three).await;
         let (item, region) = (levels.item, levels.buckets[0].region);
-        let (credits, is_stock_moving) = Default::default();
-        let leader = EmptyBuckets { levels, credits, is_stock_moving };
+        let leader =
+            EmptyBuckets { levels, credits: Arc::default(), is_stock_moving: Arc::default() };
         let is_stock_moving = Arc::clone(&leader.is_stock_moving);
         *three.forwards[0].lock() = Some(Box::new(move || Box::new(leader.clone())));
         let exchange = followers_exchange(&three);

@@ -155,7 +155,8 @@ impl Scheduler {
                 return ticket;
             }
             let &(now, _) = agenda.timers.keys().next().expect("a deadlock: no task has a timer");
-            (agenda.now, agenda.polls_at_once) = (now, 0);
+            agenda.now = now;
+            agenda.polls_at_once = 0;
             let due: Vec<_> = agenda.timers.extract_if(..=(now, u64::MAX), |_, _| true).collect();
             drop(agenda);
             due.into_iter().for_each(|(_, waker)| waker.wake());

@@ -130,7 +130,8 @@ async fn send(
 impl PlannedCount<'_> {
     fn adjustment(&self, key: &str) -> Value {
         let mut body = body_of(self.row, self.basis);
-        (body["item"], body["key"]) = (json!(self.row.item), json!(key));
+        body["item"] = json!(self.row.item);
+        body["key"] = json!(key);
         body["revision"] = self.basis.revision.into();
         body
     }
@@ -140,7 +141,8 @@ impl PlannedCount<'_> {
     fn outcome_with(mut self, item: &ItemInfo) -> Option<CountOutcome> {
         let missed = item.shipped.unwrap_or(0).saturating_sub(self.shipped);
         if let CountOutcome::Counted { changes, shipped_since, short, .. } = &mut self.outcome {
-            (*shipped_since, *short) = (*shipped_since + missed, item.short.unwrap_or(0));
+            *shipped_since = *shipped_since + missed;
+            *short = item.short.unwrap_or(0);
             let shelves = changes.iter_mut().filter(|change| change.field == "on_hand");
             for units in shelves.flat_map(|change| [&mut change.from, &mut change.to]) {
                 *units = units.as_i64().map(|units| units.saturating_sub_unsigned(missed)).into();

@@ -118,7 +118,8 @@ impl<'a> CountReport<'a> {
         self.rows.sort_unstable_by_key(|reported| reported.row);
         let result = sent.and_then(|()| self.verdict());
         if let Err(failure) = &result {
-            (self.error, self.exit_code) = (Some(failure.to_string()), failure.exit_code());
+            self.error = Some(failure.to_string());
+            self.exit_code = failure.exit_code();
         }
         let earlier_notes = self.notes.len();
         let note = self.note_on_earlier_sales();

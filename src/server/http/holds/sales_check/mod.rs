@@ -195,7 +195,8 @@ fn sale_body(CartOrder { cart, lines }: &CartOrder) -> Value {
         without_nulls(json!({"item": item, "quantity": quantity, "units": named, "region": region}))
     };
     let mut body = cart.name.stock_item().map_or(json!({}), |_| units(cart, None));
-    (body["buyer"], body["reference"]) = (json!(cart.buyer), json!(cart.reference));
+    body["buyer"] = json!(cart.buyer);
+    body["reference"] = json!(cart.reference);
     body["replaces"] = json!(cart.options.replaces.map(|id| id.to_string()));
     if let Some(returned) = &cart.options.returns {
         body["returns"] = without_nulls(json!({

@@ -67,7 +67,8 @@ impl<'a> SalePlacer<'a> {
         let (shard, command) = at_home.as_ref().map_or((bucket.shard, command), |it| (it.0, &it.1));
         let taken =
             command.placing().and_then(|it| self.ledgers[usize::from(shard.0)].bucket_for(it));
-        (bucket.shard, bucket.bucket) = (shard, taken.map_or(bucket.bucket, |it| it.bucket));
+        bucket.shard = shard;
+        bucket.bucket = taken.map_or(bucket.bucket, |it| it.bucket);
         let name = &place.name;
         let shard = usize::from(bucket.shard.0);
         let mut has_gathered = false;

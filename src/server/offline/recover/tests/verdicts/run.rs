@@ -100,7 +100,6 @@ impl ModelRun {
             2 => vec![Released, Today(None), timed],
             _ => vec![timed],
         };
-        let (tasks, now, is_sold_out, rivals_units, backup, is_paused) = Default::default();
         ModelRun {
             wire,
             cluster,
@@ -108,12 +107,12 @@ impl ModelRun {
             has_steps: !homes.keeps_tenants_whole(),
             has_history,
             protocols,
-            tasks,
-            now,
-            is_sold_out,
-            rivals_units,
-            backup,
-            is_paused,
+            tasks: Vec::new(),
+            now: 0,
+            is_sold_out: false,
+            rivals_units: 0,
+            backup: None,
+            is_paused: false,
             unrecorded: Vec::new(),
         }
     }

@@ -55,9 +55,15 @@ pub(super) struct ModelWire {
 impl ModelWire {
     pub(super) fn new(cluster: ModelCluster, seed: u64) -> ModelWire {
         let routes = router(&HttpState::of_node(Arc::new(cluster.clone()), Limits::default()));
-        let (delayed, keys, trace, reached) = Default::default();
         let dice = SmallRng::seed_from_u64(seed);
-        let state = RunState { dice, is_lossy: false, delayed, keys, trace, reached };
+        let state = RunState {
+            dice,
+            is_lossy: false,
+            delayed: Vec::new(),
+            keys: Vec::new(),
+            trace: Vec::new(),
+            reached: BTreeMap::new(),
+        };
         ModelWire { cluster, routes, state: Arc::new(state.into()), sender: "shop".to_owned() }
     }
 
