@@ -171,7 +171,7 @@ rules! {
         HomeRegionsAreLocal,
         /// Before, `from` ignored the units that a region could borrow.
         ChoiceCountsBorrowableUnits,
-        /// Before, a final change at a dry bucket stored its refusal.
+        /// Before, a final change stored a dry bucket's refusal, even if the bucket could borrow.
         FinalChangeBorrowsFirst,
         /// Before, a change of quotas was only stored.
         MovedQuotasAskForDistribution,

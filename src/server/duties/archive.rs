@@ -73,16 +73,23 @@ impl Archiver {
 
     /// Returns `None` on a follower, and while a clean-up may still retain records.
     fn occasion(&self) -> Option<SearchOccasion> {
-        let leader = self.shard.group().leadership().filter(|_| self.shard.leads())?.id;
+        let leader = self.shard.group().leadership()?.id;
+        if !self.shard.leads() {
+            return None;
+        }
         let ledger = &self.shard.replica().read().ledger;
-        (ledger.follows(Rule::OrdersLeaveWithTheirLines) && !ledger.has_records_to_forget()).then(
-            || SearchOccasion {
-                leader,
-                period: ledger.now().0 / SEARCH_EVERY_MS,
-                sold_retention_ms: ledger.capacity().sold_retention_ms,
-                history_ms: ledger.capacity().history_ms,
-            },
-        )
+        if !ledger.follows(Rule::OrdersLeaveWithTheirLines) {
+            return None;
+        }
+        if ledger.has_records_to_forget() {
+            return None;
+        }
+        Some(SearchOccasion {
+            leader,
+            period: ledger.now().0 / SEARCH_EVERY_MS,
+            sold_retention_ms: ledger.capacity().sold_retention_ms,
+            history_ms: ledger.capacity().history_ms,
+        })
     }
 
     /// Searches the whole shard. Returns `None` if the search must be repeated.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{Answer, Command, LeaderId, Rule};
+use holdfast_ledger::{Answer, Command, LeaderId, Ledger, Rule};
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
@@ -94,9 +94,11 @@ impl Maintenance {
             let state = self.shard.replica().read();
             let ledger = &state.ledger;
             let now = runtime::now();
-            let has_leftovers =
-                ledger.follows(Rule::QuietShardCleansUp) && ledger.has_records_to_forget();
-            self.leftovers_since = has_leftovers.then(|| self.leftovers_since.unwrap_or(now));
+            if needs_clean_up(ledger) {
+                self.leftovers_since.get_or_insert(now);
+            } else {
+                self.leftovers_since = None;
+            }
             let is_overdue = self.leftovers_since.is_some_and(|at| now - at >= CLEAN_UP_AFTER);
             let clean_up = (is_overdue || ledger.is_erasing_unshipped()).then(|| ledger.now());
             [ledger.next_due(), ledger.next_turn(), clean_up].into_iter().flatten().min()
@@ -123,5 +125,13 @@ fn is_due_soon(state: &AppliedState) -> bool {
     let due = [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min();
     let idle_ms = millis(IDLE_TICK);
     due.is_some_and(|due| state.time().is_none_or(|now| due.0 <= now.0.saturating_add(idle_ms)))
-        || (state.ledger.follows(Rule::QuietShardCleansUp) && state.ledger.has_records_to_forget())
+        || needs_clean_up(&state.ledger)
+}
+
+/// Returns whether old records are worth an entry of their own.
+fn needs_clean_up(ledger: &Ledger) -> bool {
+    if !ledger.follows(Rule::QuietShardCleansUp) {
+        return false;
+    }
+    ledger.has_records_to_forget()
 }

@@ -13,6 +13,9 @@ use super::state::HttpState;
 use super::{admin, response};
 use crate::runtime::{self, Instant};
 
+/// The first version in which every node answers a [`ReportRequest`].
+const REPORTS_SINCE: SchemaVersion = SchemaVersion::SIXTH;
+
 /// The longest wait for a member. A page must not stall because one is down.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(750);
 
@@ -52,13 +55,13 @@ impl HttpState {
         })
     }
 
-    /// Returns the reports of the other members that answer in time; none before schema version 6.
+    /// Returns the reports of the other members that answer in time.
     pub(super) async fn collect_reports<T: DeserializeOwned>(
         &self,
         request: &ReportRequest,
         deadline: Instant,
     ) -> Vec<T> {
-        if self.node.schema() < SchemaVersion::SIXTH {
+        if self.node.schema() < REPORTS_SINCE {
             return Vec::new();
         }
         let deadline = deadline.min(runtime::now() + REPORT_TIMEOUT);

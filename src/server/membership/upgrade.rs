@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::{Command, NodeId, SchemaVersion, SetRoster, SetSchema};
+use holdfast_ledger::{Command, NodeId, Rule, SchemaVersion, SetRoster, SetSchema};
 
 use super::cluster_change::{
     ATTEMPTS_MAX, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, RuleViolation,
@@ -105,7 +105,10 @@ impl Coordinator {
     }
 
     fn grace_warning(&self, to: SchemaVersion) -> Option<String> {
-        self.router.shards().iter().filter(|_| to == SchemaVersion::EIGHTH).find_map(|shard| {
+        if to != Rule::SalesAreRetainedAlone.since() {
+            return None;
+        }
+        self.router.shards().iter().find_map(|shard| {
             let ledger = &shard.replica().read().ledger;
             ledger.grace_warning(ledger.keeps_tenants_whole())
         })

@@ -20,8 +20,10 @@ use crate::trace::{Recorder, SpanTimings};
 pub const FORWARD_FRAME: u16 = 32;
 /// As [`FORWARD_FRAME`], but the leader's timings follow its replies.
 pub(crate) const TRACED_FORWARD_FRAME: u16 = 48;
-/// As [`FORWARD_FRAME`], in the forms of `compact.rs`. From schema version 8 on.
+/// As [`FORWARD_FRAME`], in the forms of `compact.rs`.
 pub(crate) const COMPACT_FORWARD_FRAME: u16 = 49;
+/// The first version in which every node reads [`COMPACT_FORWARD_FRAME`].
+const COMPACT_FORWARD_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
 
 /// A request to the leader of a shard, as it travels between nodes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -63,7 +65,7 @@ pub(super) async fn forward(
     // An older build would refuse a newer frame, which the caller would see as a lost quorum.
     let (kind, body) = if trace.is_some() && schema >= SchemaVersion::TRACED_FORWARD {
         (TRACED_FORWARD_FRAME, ShardEnvelope::encode(shard, statements, deadline))
-    } else if may_be_cart && schema >= SchemaVersion::EIGHTH {
+    } else if may_be_cart && schema >= COMPACT_FORWARD_SINCE {
         let compact =
             Vec::from_iter(statements.iter().map(|it| (CompactStatement::of(&it.0), it.1)));
         (COMPACT_FORWARD_FRAME, ShardEnvelope::encode(shard, compact, deadline))

@@ -15,6 +15,9 @@ use crate::routing::{Routed, ShardGroups, is_referred};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Hop, Outcome, Reply, Statement};
 
+/// The first version in which a count may carry `promised_elsewhere`.
+const PROMISED_ELSEWHERE_SINCE: SchemaVersion = SchemaVersion::TENTH;
+
 /// The pause before a copy that has not heard of the collapse is asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
@@ -132,7 +135,7 @@ impl Service {
             }
             count.shipped_elsewhere = Some(shipped);
             let home = self.router.shard(self.router.homes.of(count.name.borrowed()))?;
-            let has_schema = home.replica.schema.version() >= SchemaVersion::TENTH;
+            let has_schema = home.replica.schema.version() >= PROMISED_ELSEWHERE_SINCE;
             count.promised_elsewhere = has_schema.then_some(promised);
         } else {
             return None;

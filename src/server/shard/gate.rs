@@ -33,6 +33,10 @@ use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::storage::LogPosition;
 
+/// The first version whose commands the gate refuses until it is active. An older replica would
+/// refuse a command of this version as invalid and diverge, and would stop at a later one.
+const VETOED_SINCE: SchemaVersion = SchemaVersion::FIFTH;
+
 /// A command that was admitted and waits for its entry.
 #[derive(Debug)]
 pub(crate) struct AdmittedCommand {
@@ -234,15 +238,18 @@ impl Gate {
         self.holds.throttle(self.tenant_limits.active()?, command, &state.ledger, leader)
     }
 
-    /// An older replica would refuse a command of version 5 as invalid and diverge, and would stop
-    /// at a later one.
+    /// Refuses a command that needs a newer version than the active one.
     #[inline]
     fn veto_schema(&self, needs: SchemaVersion) -> Option<Reply> {
-        let active = (needs >= SchemaVersion::FIFTH).then(|| self.replica.schema.version())?;
-        (needs > active).then(|| {
-            let why = active.lacks("this change", needs, "an older node could not apply it");
-            Reply::bare(Outcome::NotServing(why))
-        })
+        if needs < VETOED_SINCE {
+            return None;
+        }
+        let active = self.replica.schema.version();
+        if needs <= active {
+            return None;
+        }
+        let why = active.lacks("this change", needs, "an older node could not apply it");
+        Some(Reply::bare(Outcome::NotServing(why)))
     }
 
     /// Parks a statement until the entries that block it are decided.

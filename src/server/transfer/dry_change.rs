@@ -2,8 +2,8 @@
 //!
 //! The ledger stores a final change's refusal for a dry bucket only if the change names the line as
 //! exhausted (`ledger/command/change_order.rs`). So the change waits like a placement, and is
-//! repeated with that finding. Under schema version 9 its first refusal lasts, and the stock is
-//! pulled before it is submitted.
+//! repeated with that finding. Before [`Rule::FinalChangeBorrowsFirst`] its first refusal lasts,
+//! so the stock is pulled before the change is submitted.
 
 use std::sync::Arc;
 
@@ -20,7 +20,10 @@ use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
 impl StockExchange {
     /// Replaces the refusal of a change whose line could not borrow in time by a retryable one.
     pub(super) fn unless_change(&self, addressed: &Addressed, refusal: Reply) -> Reply {
-        if change_in(&addressed.statement).is_none() || !self.borrows_first(addressed.shard) {
+        if change_in(&addressed.statement).is_none() {
+            return refusal;
+        }
+        if !self.borrows_first(addressed.shard) {
             return refusal;
         }
         Reply { outcome: Outcome::Answered(Answer::Refused(Refusal::StockMoving)), ..refusal }
@@ -32,7 +35,8 @@ impl StockExchange {
             .is_some_and(|it| it.replica.read().ledger.follows(Rule::FinalChangeBorrowsFirst))
     }
 
-    /// Pulls the stock of final changes before they are submitted, under schema version 9.
+    /// Pulls the stock of final changes before they are submitted, on a shard that does not yet
+    /// follow [`Rule::FinalChangeBorrowsFirst`].
     pub(crate) async fn supply_final_changes(
         self: &Arc<Self>,
         statements: &[Addressed],
@@ -40,18 +44,20 @@ impl StockExchange {
     ) {
         let mut arrived = None;
         for Addressed { shard, statement, .. } in statements {
-            if let Some(change) = change_in(statement)
-                && change.is_final
-                && !self.router.directory.is_empty()
-                && self.router.leads(*shard)
-                && !self.borrows_first(*shard)
-            {
-                let arrived = *arrived.get_or_insert_with(runtime::now);
-                let most = self.waiters.limits.wait_max.min(time_between(arrived, deadline) / 2);
-                let supply = async { while self.supply(*shard, change).await == Some(true) {} };
-                runtime::timeout_at(arrived + most, Box::pin(supply)).await.ok();
+            let Some(change) = change_in(statement) else { continue };
+            if !change.is_final || !self.must_supply_early(*shard) {
+                continue;
             }
+            let arrived = *arrived.get_or_insert_with(runtime::now);
+            let most = self.waiters.limits.wait_max.min(time_between(arrived, deadline) / 2);
+            let supply = async { while self.supply(*shard, change).await == Some(true) {} };
+            runtime::timeout_at(arrived + most, Box::pin(supply)).await.ok();
         }
+    }
+
+    /// Returns whether this node leads a shard that would store the refusal of a dry bucket.
+    fn must_supply_early(&self, shard: ShardId) -> bool {
+        !self.router.directory.is_empty() && self.router.leads(shard) && !self.borrows_first(shard)
     }
 
     /// Waits for the first line of a change whose bucket is dry. Returns whether units arrived.

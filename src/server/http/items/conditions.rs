@@ -13,6 +13,9 @@ use crate::http::problem::refusals::refusal;
 use crate::http::request::{HttpCall, digits, explain};
 use crate::http::state::HttpState;
 
+/// The first version with [`Command::AtRevision`].
+const AT_REVISION_SINCE: SchemaVersion = SchemaVersion::TENTH;
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum IfMatch {
     /// The item exists.
@@ -99,15 +102,15 @@ pub(crate) async fn check(state: &HttpState, call: &HttpCall) -> Result<Option<u
     Ok(Some(current))
 }
 
-/// Checks a call's `If-Match`, and returns the command for its change. From schema version 10 on,
-/// the ledger checks the revision again in the change's own entry.
+/// Checks a call's `If-Match`, and returns the command for its change. From [`AT_REVISION_SINCE`]
+/// on, the ledger checks the revision again in the change's own entry.
 pub(crate) async fn guard(
     state: &HttpState,
     call: &HttpCall,
     change: StateChange,
 ) -> Result<Command, HttpError> {
     if let Some(revision) = check(state, call).await?
-        && state.has_schema(SchemaVersion::TENTH, call.deadline()?).await?
+        && state.has_schema(AT_REVISION_SINCE, call.deadline()?).await?
     {
         return Ok(Command::AtRevision(AtRevision { revision, change }));
     }

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
-use holdfast_ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView, SchemaVersion};
+use holdfast_ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView, Rule};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -120,7 +120,7 @@ pub(super) async fn check_addition(
     let rule = if uses.contains(&ItemUse::Holds) {
         "cannot be added to an item that has had holds"
     } else if uses[0] == ItemUse::VoidedKeys
-        && !state.has_schema(SchemaVersion::SIXTH, call.deadline()?).await?
+        && !state.has_schema(Rule::DrawNeedsUnusedItem.since(), call.deadline()?).await?
     {
         "cannot be added while the item remembers voided keys; run `holdfast cluster upgrade`, or \
          delete the item and create it with its draw"

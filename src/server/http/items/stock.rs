@@ -20,6 +20,9 @@ use crate::http::state::HttpState;
 use crate::service::shards_of;
 use crate::shard::Consistency;
 
+/// The first version in which every node answers [`Query::Stock`].
+const STOCK_QUERY_SINCE: SchemaVersion = SchemaVersion::SIXTH;
+
 /// `GET /v1/items/{item}/availability`
 pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["consistency", "detail"])?;
@@ -97,7 +100,7 @@ async fn find_stock(
     shards: &[ShardId],
     consistency: Consistency,
 ) -> Result<Vec<(Found, Origin)>, HttpError> {
-    if state.node.schema() >= SchemaVersion::SIXTH {
+    if state.node.schema() >= STOCK_QUERY_SINCE {
         match state.find_in(call, shards, &Query::Stock(name.clone()), consistency).await {
             // A program's own `NodeApi` knows only the released queries.
             Err(failure) if failure.problem.status == ProblemKind::NotImplemented.status() => {}

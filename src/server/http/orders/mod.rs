@@ -30,6 +30,9 @@ use super::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
 use super::state::HttpState;
 use crate::runtime::Instant;
 
+/// The first version in which an order may have `pay_within_ms` or `reacquire`.
+const PAYMENT_TERMS_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
+
 /// `POST /v1/orders`
 pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -136,9 +139,9 @@ pub(super) async fn prepare(
         };
         state.require_one_home(&format!("An order with {ability}"), instead)?;
     }
-    if order.cart.options.since() >= SchemaVersion::EIGHTH {
+    if order.cart.options.since() >= PAYMENT_TERMS_SINCE {
         let feature = "an order with `pay_within_ms` or `reacquire`";
-        state.require_schema(feature, SchemaVersion::EIGHTH, deadline).await?;
+        state.require_schema(feature, PAYMENT_TERMS_SINCE, deadline).await?;
     }
     require_book(state, &order.cart.name.tenant, deadline).await
 }

@@ -13,6 +13,9 @@ use crate::membership::voter_seat;
 use crate::raft::EntryBuilder;
 use crate::routing::MemberSpec;
 
+/// The first version to whose rules a recovery switches every shard, by an empty entry.
+const RULES_RAISED_SINCE: SchemaVersion = SchemaVersion::SEVENTH;
+
 /// Repeats an upgrade that shard 0 has lost, if another shard has entries of version 6 or later.
 /// That shard's records need the commands of its version, and no older build reads them. From
 /// version 7 on, the other shards then get the same rules, so that each can take a deficit.
@@ -41,8 +44,7 @@ pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Re
         }
     }
     let schema = ledgers.get(usize::from(ROSTER_SHARD.0)).map(Ledger::schema).unwrap_or_default();
-    let is_behind =
-        |it: &&mut Ledger| schema >= SchemaVersion::SEVENTH && it.rules_version() < schema;
+    let is_behind = |it: &&mut Ledger| schema >= RULES_RAISED_SINCE && it.rules_version() < schema;
     for ledger in ledgers.iter_mut().filter(is_behind) {
         let entry = EntryBuilder::new(usize::MAX, schema).finish(ledger.now());
         let entry = entry.decode().expect("this build reads its own entries");

@@ -225,12 +225,17 @@ impl Replica {
     /// Returns whether the next entry may change an answer from `state`, because a deadline has
     /// passed or the cluster has been upgraded.
     pub(crate) fn is_outdated(&self, state: &AppliedState, answer: &Answer) -> bool {
+        if state.is_behind() || self.schema.is_ahead_of(&state.ledger) {
+            return true;
+        }
+        if !answer.shows_waiting_order() {
+            return false;
+        }
+        if !state.ledger.follows(Rule::ExpiredOrderCanBeRenewed) {
+            return false;
+        }
         let is_old = |now: UnixMs| now.0 > state.ledger.now().0 + WAITING_ORDER_LAG_MS_MAX;
-        state.is_behind()
-            || self.schema.is_ahead_of(&state.ledger)
-            || (answer.shows_waiting_order()
-                && state.ledger.follows(Rule::ExpiredOrderCanBeRenewed)
-                && state.time().is_none_or(is_old))
+        state.time().is_none_or(is_old)
     }
 
     /// Sets whether the state has diverged from the log.

@@ -18,6 +18,9 @@ use crate::runtime::{self, Instant};
 use crate::service::gateway::{Gateway, Origin};
 use crate::shard::{Consistency, Hop, Outcome, Request, Statement, time_between};
 
+/// The first version with carts.
+const CARTS_SINCE: SchemaVersion = SchemaVersion::FIFTH;
+
 /// A line that keeps its cart from being extended.
 #[derive(Debug)]
 pub(crate) struct PausedLine {
@@ -40,7 +43,7 @@ impl Gateway {
         let on = |shard| self.read_local(shard, |it| it.is_cart(&extend.hold, &extend.tenant));
         let known = on(self.node.homes().of_item(&extend.tenant, extend.hold.home))?
             .or_else(|| self.node.shards().into_iter().find_map(|it| on(it)?));
-        (known != Some(false) && self.node.schema() >= SchemaVersion::FIFTH).then_some(extend)
+        (known != Some(false) && self.node.schema() >= CARTS_SINCE).then_some(extend)
     }
 
     /// Returns a paused line, if the extension would change a cart that has one.

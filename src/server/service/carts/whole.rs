@@ -13,6 +13,9 @@ use crate::runtime::Instant;
 use crate::service::gateway::{FailedReply, Gateway, Origin};
 use crate::shard::{Consistency, Outcome, Reply, Statement};
 
+/// The first version in which a cart is sent as it was requested, before it is expanded.
+const READY_CARTS_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
+
 /// The result of a cart's one command, or `None` if the cart needs the steps.
 type WholeResult = Result<Option<(CartOutcome, StepOrigins)>, CartError>;
 
@@ -22,7 +25,7 @@ impl Gateway {
         let is_ready = |it: &Ledger| it.is_local_as_requested(order) && !may_be_split(order, it);
         !order.cart.options.paid
             && order.sole_command_for().is_none()
-            && self.node.schema() >= SchemaVersion::EIGHTH
+            && self.node.schema() >= READY_CARTS_SINCE
             && self.read_local(self.home_of(order.cart.name.borrowed()), is_ready) == Some(true)
     }
 
