@@ -32,7 +32,7 @@ impl AnonymousCallers {
         let key = (address, tenant, agent);
         let mut all = callers.iter_mut();
         if let Some(known) = all.find(|one| (one.address, &*one.tenant, &*one.user_agent) == key) {
-            known.calls = known.calls + 1;
+            known.calls += 1;
             known.last_at = now;
             return;
         }

@@ -170,7 +170,7 @@ impl EventFeed {
             }
             let unfinished = self.fill(page, query).await?;
             page.more = unfinished > 0;
-            fruitless = fruitless + unfinished;
+            fruitless += unfinished;
             if !page.more && runtime::now() < pause_until {
                 runtime::sleep_until(pause_until).await;
             }

@@ -169,7 +169,7 @@ impl BackupState {
                     }
                     if self.advance_to(mark, sink)? && !std::mem::replace(&mut is_counted, true) {
                         self.head = head.clone();
-                        self.logs = self.logs + 1;
+                        self.logs += 1;
                     }
                 }
                 BackupFrame::Head(_)

@@ -187,7 +187,7 @@ fn moves(ledgers: &[Ledger], new: Homes) -> BTreeMap<String, TenantMove> {
         let [from, home] = [old, new].map(|homes| homes.of(item.name.borrowed()));
         let tenant = tenants.entry(item.name.tenant).or_default();
         tenant.home = home;
-        tenant.items = tenant.items + 1;
+        tenant.items += 1;
         tenant.moved += usize::from(from != home);
     }
     tenants

@@ -28,7 +28,7 @@ impl Gateway {
         while runtime::now() < deadline {
             let step = self.read_local(shard, |ledger| ledger.hold_list_step(rest))?;
             rest.after = step.next;
-            rest.limit = rest.limit - step.holds.len();
+            rest.limit -= step.holds.len();
             holds.extend(step.holds);
             if step.next.is_none() {
                 return Some(holds);

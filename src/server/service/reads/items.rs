@@ -63,7 +63,7 @@ impl Gateway {
             self.read_local(home, |it| it.adjustments_step((name, reason), before, limit)).flatten()
         {
             before = step.before;
-            limit = limit - step.views.len();
+            limit -= step.views.len();
             newer.extend(step.views);
             if limit == 0 {
                 return Ok(Some(newer));

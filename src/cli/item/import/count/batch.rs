@@ -141,7 +141,7 @@ impl PlannedCount<'_> {
     fn outcome_with(mut self, item: &ItemInfo) -> Option<CountOutcome> {
         let missed = item.shipped.unwrap_or(0).saturating_sub(self.shipped);
         if let CountOutcome::Counted { changes, shipped_since, short, .. } = &mut self.outcome {
-            *shipped_since = *shipped_since + missed;
+            *shipped_since += missed;
             *short = item.short.unwrap_or(0);
             let shelves = changes.iter_mut().filter(|change| change.field == "on_hand");
             for units in shelves.flat_map(|change| [&mut change.from, &mut change.to]) {
