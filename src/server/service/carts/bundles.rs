@@ -50,16 +50,7 @@ impl Gateway {
                 None if place.name.stock_item().is_none() => Vec::new(),
                 None => self.local_includes(place.name.borrowed()),
             });
-            let (outcome, origins) = if let Some(done) = self.place_whole(order, deadline).await? {
-                done
-            } else if let Some(sale) = self.sale_of_split(order, deadline).await? {
-                (CartOutcome::Known(sale), StepOrigins::Steps(Vec::new()))
-            } else if order.contested_items().is_empty() {
-                let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
-                self.drive(order, driver, deadline).await?
-            } else {
-                Box::pin(self.drive_seated(order, deadline)).await?
-            };
+            let (outcome, origins) = self.attempt_cart(order, deadline).await?;
             if let CartOutcome::OtherParts(cart) = outcome {
                 return Box::pin(self.resume(order, cart, deadline)).await;
             }
@@ -74,6 +65,25 @@ impl Gateway {
         }
     }
 
+    /// Runs one attempt with the parts that `order` has: one command if possible, or else steps.
+    async fn attempt_cart(
+        &self,
+        order: &mut CartOrder,
+        deadline: Instant,
+    ) -> Result<(CartOutcome, StepOrigins), CartError> {
+        if let Some(done) = self.place_whole(order, deadline).await? {
+            return Ok(done);
+        }
+        if let Some(sale) = self.sale_of_split(order, deadline).await? {
+            return Ok((CartOutcome::Known(sale), StepOrigins::Steps(Vec::new())));
+        }
+        if !order.contested_items().is_empty() {
+            return Box::pin(self.drive_seated(order, deadline)).await;
+        }
+        let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
+        self.drive(order, driver, deadline).await
+    }
+
     /// Completes a gathering cart with the parts that it was placed with.
     async fn resume(
         &self,
@@ -83,9 +93,11 @@ impl Gateway {
     ) -> Result<(CartOutcome, StepOrigins), CartError> {
         let homes = self.node.homes();
         let home_of = |site: LineSite| homes.of_item(&cart.name.tenant, site.bucket.home);
-        let item_at = |site @ LineSite { bucket, .. }| {
-            let item =
-                self.read_local(home_of(site), |it| it.item_by_number(bucket.home, bucket.item));
+        let item_at = |site: LineSite| {
+            let bucket = site.bucket;
+            let item = self.read_local(home_of(site), |ledger| {
+                ledger.item_by_number(bucket.home, bucket.item)
+            });
             Some(item??.name.item)
         };
         for line in cart.lines().iter().filter(|line| item_at(line.site).is_none()) {

@@ -29,12 +29,16 @@ impl Gateway {
             // A return keeps half of its time, because it goes on without a silent line.
             let half = deadline - time_between(runtime::now(), deadline) / 2;
             let until = if is_return { settle_deadline(half) } else { deadline };
-            let has_time = !std::mem::replace(&mut is_repeat, true) || pause(deadline).await;
-            match self.settled_lines(hold, until).await.filter(|_| has_time) {
-                Some(lines) => command.carry(Carried::of(hold, &lines)),
+            let has_time = !is_repeat || pause(deadline).await;
+            is_repeat = true;
+            match self.settled_lines(hold, until).await {
+                Some(lines) if has_time => command.carry(Carried::of(hold, &lines)),
                 // A whole return takes whatever the lines have, and its leader delivers it later.
-                None if is_return => command.carry(Carried::Nothing),
-                None => return reply.outcome = Outcome::Unknown,
+                Some(_) | None if is_return => command.carry(Carried::Nothing),
+                Some(_) | None => {
+                    reply.outcome = Outcome::Unknown;
+                    return;
+                }
             }
             *reply = self.ask_leader(command.clone(), deadline).await;
         }
@@ -43,7 +47,8 @@ impl Gateway {
             return;
         }
         let Some(lines) = self.settled_lines(hold, deadline).await else {
-            return reply.outcome = Outcome::Unknown;
+            reply.outcome = Outcome::Unknown;
+            return;
         };
         if hold.facts.as_ref().is_none_or(|facts| facts.lines.is_none()) {
             hold.attach(&lines);
@@ -67,7 +72,8 @@ impl Gateway {
                 has_acted |= !*replayed;
                 let is_delivered = self.deliver_returns(hold, deadline).await.is_some();
                 if !is_delivered || (*replayed && !pause(deadline).await) {
-                    return reply.outcome = Outcome::Unknown;
+                    reply.outcome = Outcome::Unknown;
+                    return;
                 }
             } else if reply.outcome == Outcome::Answered(Answer::Noted) {
                 command.carry(Carried::Nothing);
@@ -92,7 +98,9 @@ impl Gateway {
         let mut notes = Vec::new();
         page.retain(|(order, lines)| {
             let note = lines.as_ref().and_then(|lines| order.note_if_shipped(lines));
-            note.map(|note| notes.push(note)).is_none()
+            let Some(note) = note else { return true };
+            notes.push(note);
+            false
         });
         if !notes.is_empty() {
             self.send(notes, Consistency::Leader, settle_deadline(deadline)).await;
@@ -113,7 +121,9 @@ impl Gateway {
             }
             order.facts.as_mut()?.lines = None;
             let onward = lines.iter_mut().map(|line| self.deliver_returns(line, deadline));
-            join_all(onward).await.into_iter().try_for_each(|it| it.map(drop))?;
+            if join_all(onward).await.iter().any(Option::is_none) {
+                return None;
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The cart's shard does not know the modes of other shards' items, so their leaders are asked
 //! first. If one does not answer, the local replica decides: an outage must not end a checkout.
-//! From schema version 6 on, the entry checks the lines on the cart's own shard again.
+//! Under `Rule::ExtensionChecksLines`, the entry checks the lines on the cart's own shard again.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use holdfast_ledger::{
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::{Gateway, Origin};
-use crate::shard::{Consistency, Hop, Outcome, Request, Statement, time_between};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement, time_between};
 
 /// The first version with carts.
 const CARTS_SINCE: SchemaVersion = SchemaVersion::FIFTH;
@@ -32,6 +32,13 @@ pub(crate) struct PausedLine {
     pub(crate) origin: Origin,
 }
 
+/// The item of a line, on the line's shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LineItem {
+    shard: ShardId,
+    item: ItemRef,
+}
+
 impl Gateway {
     /// Returns the command if it extends a hold, unless a local replica shows that it is no cart.
     pub(crate) fn possible_cart_extension<'a>(
@@ -40,10 +47,15 @@ impl Gateway {
     ) -> Option<&'a Extend> {
         let PackedCommand::Other(other) = command else { return None };
         let Command::Extend(extend) = &**other else { return None };
-        let on = |shard| self.read_local(shard, |it| it.is_cart(&extend.hold, &extend.tenant));
-        let known = on(self.node.homes().of_item(&extend.tenant, extend.hold.home))?
-            .or_else(|| self.node.shards().into_iter().find_map(|it| on(it)?));
-        (known != Some(false) && self.node.schema() >= CARTS_SINCE).then_some(extend)
+        let is_cart_on =
+            |shard| self.read_local(shard, |ledger| ledger.is_cart(&extend.hold, &extend.tenant));
+        let home = self.node.homes().of_item(&extend.tenant, extend.hold.home);
+        let is_cart = is_cart_on(home)?
+            .or_else(|| self.node.shards().into_iter().find_map(|shard| is_cart_on(shard)?));
+        if is_cart == Some(false) || self.node.schema() < CARTS_SINCE {
+            return None;
+        }
+        Some(extend)
     }
 
     /// Returns a paused line, if the extension would change a cart that has one.
@@ -75,27 +87,32 @@ impl Gateway {
     /// Returns the first of the items that is paused on its shard, and the reason.
     async fn first_paused(
         &self,
-        items: BTreeSet<(ShardId, ItemRef)>,
+        items: BTreeSet<LineItem>,
         deadline: Instant,
-    ) -> Option<((ShardId, ItemRef), PauseReason)> {
-        let requests = items.iter().map(|(shard, item)| {
+    ) -> Option<(LineItem, PauseReason)> {
+        let requests = items.iter().map(|LineItem { shard, item }| {
             let statement = Statement::query(Query::Levels(*item), Some(*shard));
             Request { statement, deadline, consistency: Consistency::Leader, hop: Hop::Forward }
         });
         let replies = self.node.ask_many(requests.collect()).await;
-        items.into_iter().zip(replies).find_map(|((shard, item), reply)| {
-            let found = if let Outcome::Found(found) = reply.outcome {
-                found
-            } else {
-                self.find_local(shard, &Query::Levels(item))?
-            };
-            let Found::Levels(levels) = found else { return None };
-            let reason = match levels.invariant_broken {
-                true => PauseReason::Invariant,
-                false => (levels.mode == Mode::Paused).then_some(PauseReason::Operator)?,
-            };
-            Some(((shard, item), reason))
-        })
+        items
+            .into_iter()
+            .zip(replies)
+            .find_map(|(item, reply)| Some((item, self.pause_of(item, reply)?)))
+    }
+
+    /// Returns why an item is paused, by its leader's reply or else by the local replica.
+    fn pause_of(&self, line: LineItem, reply: Reply) -> Option<PauseReason> {
+        let found = if let Outcome::Found(found) = reply.outcome {
+            found
+        } else {
+            self.find_local(line.shard, &Query::Levels(line.item))?
+        };
+        let Found::Levels(levels) = found else { return None };
+        if levels.invariant_broken {
+            return Some(PauseReason::Invariant);
+        }
+        (levels.mode == Mode::Paused).then_some(PauseReason::Operator)
     }
 
     /// Returns whether the extension is a retry, or is refused for a reason of its own. Either
@@ -106,14 +123,20 @@ impl Gateway {
         origin: &Origin,
         deadline: Instant,
     ) -> bool {
+        let has_caught_up =
+            self.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false);
+        if !has_caught_up {
+            return false;
+        }
+        let Some(commit) = origin.commit else { return false };
         let is_decided = |ledger: &Ledger| ledger.decides_extension_without_lines(extend);
-        self.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false)
-            && origin.commit.and_then(|at| self.read_local(at.shard, is_decided)) == Some(true)
+        self.read_local(commit.shard, is_decided) == Some(true)
     }
 }
 
-fn item_of(LineRef { site, .. }: &LineRef) -> (ShardId, ItemRef) {
-    (site.shard, ItemRef { home: site.bucket.home, item: site.bucket.item })
+fn item_of(LineRef { site, .. }: &LineRef) -> LineItem {
+    let item = ItemRef { home: site.bucket.home, item: site.bucket.item };
+    LineItem { shard: site.shard, item }
 }
 
 fn hold_query(extend: &Extend) -> Query {

@@ -40,8 +40,9 @@ impl Gateway {
         if let Some(lines) = cart.attached_lines() {
             return Some(lines);
         }
-        let is_sold = cart.cart().map(|_| cart.owed_end())?;
-        let command = |line: LineRef| match is_sold {
+        cart.cart()?;
+        let owed_end = cart.owed_end();
+        let command = |line: LineRef| match owed_end {
             Some(is_sold) => line.end(is_sold),
             None => line.read(),
         };
@@ -98,8 +99,8 @@ impl Gateway {
             {
                 // The rest of the view stays that of the caller's own return.
                 hold.facts.as_mut()?.bundle = settled.facts?.bundle;
-                let line = |it| if let Answer::Hold { hold, .. } = it { Some(*hold) } else { None };
-                lines = answers.into_iter().flatten().filter_map(line).collect();
+                lines =
+                    answers.into_iter().flatten().filter_map(hold_in).map(|line| *line).collect();
             } else if !pause(deadline).await {
                 return None;
             }
@@ -182,6 +183,13 @@ impl Gateway {
     }
 }
 
+/// Returns the hold that an answer shows.
+pub(super) fn hold_in(answer: Answer) -> Option<Box<HoldView>> {
+    let Answer::Hold { hold, .. } = answer else { return None };
+    Some(hold)
+}
+
+/// Returns the time until which a decided request waits for its lines.
 pub(super) fn settle_deadline(deadline: Instant) -> Instant {
     (deadline - REPLY_MARGIN).min(runtime::now() + SETTLE_MAX)
 }

@@ -1,4 +1,9 @@
 //! Places a cart: a hold with lines. `ledger/shop/cart` describes the protocol.
+//!
+//! A *local* cart has all its lines on its own shard, and takes one command (`whole.rs`). Any other
+//! is placed in *steps*, which a [`CartDriver`] chooses. A *probe* is the step that asks a line's
+//! leader whether it would grant the line, before anything is taken. One run of the command or of
+//! the steps is an *attempt*.
 
 pub(super) mod bundles;
 mod distant;
@@ -42,7 +47,8 @@ impl StepOrigins {
         match self {
             StepOrigins::Whole(origin) => *origin,
             StepOrigins::Steps(steps) => {
-                steps.iter().rfind(|(step, _)| is_wanted(*step)).map(|it| it.1).unwrap_or_default()
+                let last = steps.iter().rfind(|(step, _)| is_wanted(*step));
+                last.map(|(_, origin)| *origin).unwrap_or_default()
             }
         }
     }
@@ -103,8 +109,12 @@ impl Gateway {
         sent: Option<Reply>,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
+        let decided = match sent {
+            Some(reply) => whole::read_ready(order, reply)?,
+            None => None,
+        };
         // The rare futures are boxed, because the usual order would allocate and copy them.
-        let (outcome, origins) = match sent.map_or(Ok(None), |it| whole::read_ready(order, it))? {
+        let (outcome, origins) = match decided {
             Some(done) => done,
             None => Box::pin(self.drive_expanded(order, deadline)).await?,
         };
@@ -116,15 +126,14 @@ impl Gateway {
             CartOutcome::OtherParts(_) => return Err(CartError::Unknown),
             CartOutcome::LineRefused { refused: (at, mut refusal), cart } => {
                 origin = origins.last(|it| it == CartStep::Probe(at) || it == CartStep::Line(at));
+                let took_steps = matches!(origins, StepOrigins::Steps(_));
                 if let Some(cart) = &cart {
                     Box::pin(self.settle_lines(cart, deadline)).await;
-                } else if matches!(origins, StepOrigins::Steps(_)) && self.awaits_reopening(order) {
+                } else if took_steps && self.awaits_reopening(order) {
                     refusal = Refusal::ItemPaused { reason: PauseReason::Operator };
-                } else if !matches!(refusal, Refusal::Throttled(_))
-                    && matches!(origins, StepOrigins::Steps(_))
-                {
-                    refusal =
-                        Box::pin(self.count_attempt(order, at, deadline)).await.unwrap_or(refusal);
+                } else if took_steps && !matches!(refusal, Refusal::Throttled(_)) {
+                    let throttled = Box::pin(self.count_attempt(order, at, deadline)).await;
+                    refusal = throttled.unwrap_or(refusal);
                 }
                 let is_cart_released = cart.is_some();
                 CartDecision::LineRefused(RefusedLine { refused: (at, refusal), is_cart_released })
@@ -143,37 +152,37 @@ impl Gateway {
     ) -> Result<(CartOutcome, StepOrigins), CartError> {
         let mut origins = Vec::new();
         let mut previous = Vec::new();
-        let mut pauses = CROSSING_PAUSES_MS.map(Duration::from_millis).into_iter();
-        let mut crossing: Option<Duration> = None;
+        let mut crossings = 0;
+        let mut crossing_pause: Option<Duration> = None;
         loop {
             let (steps, commands): (Vec<_>, Vec<_>) = driver.pending().into_iter().unzip();
-            if let Some(wait) = crossing.take().filter(|_| steps != [CartStep::Decision]) {
-                pauses.next();
+            if let Some(wait) = crossing_pause.take()
+                && steps != [CartStep::Decision]
+            {
+                crossings += 1;
                 runtime::sleep(wait).await;
             } else if steps == previous && !pause(deadline).await {
                 return Err(CartError::Unknown);
             }
             let replies = self.send(commands, Consistency::Leader, deadline).await;
-            let patience = pauses.clone().next().filter(|it| runtime::now() + *it * 4 < deadline);
-            for (step, reply) in steps.iter().zip(replies) {
-                origins.push((*step, Origin::of(&reply)));
-                if let Outcome::Answered(answer) = reply.outcome {
-                    if matches!(step, CartStep::Decision | CartStep::Move(None))
-                        && answer == Answer::Refused(Refusal::HoldNotFound)
-                    {
-                        // Another attempt has renewed the order. A refusal would make the caller
-                        // void the key, which ends that renewal.
-                        return Err(CartError::Unknown);
-                    } else if patience.is_some() && has_right_of_way(order, *step, &answer) {
-                        // To the driver this is a lost answer, so the line stays pending.
-                        crossing = patience;
-                    } else if let Some(outcome) = driver.advance(*step, answer) {
-                        return Ok((outcome, StepOrigins::Steps(origins)));
-                    }
-                } else if let CartStep::Probe(_) = step {
-                    FailedReply::check(reply.unknown_as_late())?;
-                } else if *step == CartStep::Cart {
-                    FailedReply::check(reply)?;
+            let next_pause = pause_after_crossings(crossings, deadline);
+            for (&step, reply) in steps.iter().zip(replies) {
+                origins.push((step, Origin::of(&reply)));
+                let Outcome::Answered(answer) = reply.outcome else {
+                    check_unanswered(step, reply)?;
+                    continue;
+                };
+                if shows_renewal(step, &answer) {
+                    // A refusal would make the caller void the key, which ends that renewal.
+                    return Err(CartError::Unknown);
+                }
+                if next_pause.is_some() && has_right_of_way(order, step, &answer) {
+                    // To the driver this is a lost answer, so the line stays pending.
+                    crossing_pause = next_pause;
+                    continue;
+                }
+                if let Some(outcome) = driver.advance(step, answer) {
+                    return Ok((outcome, StepOrigins::Steps(origins)));
                 }
             }
             previous = steps;
@@ -220,8 +229,12 @@ impl Gateway {
         consistency: Consistency,
         deadline: Instant,
     ) -> Vec<Reply> {
-        let request =
-            |it: C| Request { statement: it.into(), deadline, consistency, hop: Hop::Forward };
+        let request = |command: C| Request {
+            statement: command.into(),
+            deadline,
+            consistency,
+            hop: Hop::Forward,
+        };
         if commands.len() == 1 {
             // Only a single request can be refused on this thread.
             return vec![self.node.ask(request(commands.remove(0))).await];
@@ -229,6 +242,28 @@ impl Gateway {
         let requests = commands.into_iter().map(request).collect();
         self.node.ask_many(requests).await
     }
+}
+
+/// Fails an attempt whose probe or own placement has failed. Any later step is repeated instead.
+fn check_unanswered(step: CartStep, reply: Reply) -> Result<(), FailedReply> {
+    if let CartStep::Probe(_) = step {
+        FailedReply::check(reply.unknown_as_late())?;
+    } else if step == CartStep::Cart {
+        FailedReply::check(reply)?;
+    }
+    Ok(())
+}
+
+/// Returns whether an answer shows that another attempt has renewed the order.
+fn shows_renewal(step: CartStep, answer: &Answer) -> bool {
+    matches!(step, CartStep::Decision | CartStep::Move(None))
+        && *answer == Answer::Refused(Refusal::HoldNotFound)
+}
+
+/// Returns the next of [`CROSSING_PAUSES_MS`], if one is left and the deadline has room for it.
+fn pause_after_crossings(crossings: usize, deadline: Instant) -> Option<Duration> {
+    let wait = Duration::from_millis(*CROSSING_PAUSES_MS.get(crossings)?);
+    (runtime::now() + wait * 4 < deadline).then_some(wait)
 }
 
 /// Returns whether a line that lacks units should be asked again. Two crossing carts hold each
@@ -239,9 +274,12 @@ fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool 
     let (CartStep::Line(at), Answer::Refused(why)) = (step, answer) else { return false };
     let may_return =
         matches!(why, SoldOut { may_return: true } | InsufficientStock { .. }) || why.is_shortage();
+    if !may_return {
+        return false;
+    }
     let first_line = order.lines.iter().map(|line| line.name.item.as_str()).min();
-    may_return
-        && order.cart.name.stock_item().or(first_line) < Some(order.lines[at].name.item.as_str())
+    let own_item = order.cart.name.stock_item().or(first_line);
+    own_item < Some(order.lines[at].name.item.as_str())
 }
 
 /// Waits before a retry. Returns false at once if the deadline leaves no time for one.

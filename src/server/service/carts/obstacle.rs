@@ -36,24 +36,26 @@ impl Gateway {
         let is_fixed =
             |part: &&Place| part.name.stock_item().is_some() && part.options.alternatives.is_none();
         let fixed: Vec<_> = order.parts().map(|(_, part)| part).filter(is_fixed).collect();
-        if fixed.iter().all(|part| estimated.is_some_and(|it| std::ptr::eq(it, *part))) {
+        if fixed.iter().all(|part| is_estimated(part, estimated)) {
             return None;
         }
         let names: BTreeSet<_> = fixed.iter().map(|part| &part.name).collect_tree();
         for name in names {
             let parts: Vec<_> = fixed.iter().copied().filter(|part| part.name == *name).collect();
+            if self.local_obstacle(name.borrowed(), &parts, estimated).is_none() {
+                continue;
+            }
             // A stale replica must not make a caller give up.
-            if self.local_obstacle(name.borrowed(), &parts, estimated).is_some()
-                && let Ok(true) =
-                    self.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await
-                && let Some(obstacle) = self.local_obstacle(name.borrowed(), &parts, estimated)
-            {
+            let query = Query::Item(name.clone());
+            let Ok(true) = self.catch_up_with_leader(query, None, deadline).await else { continue };
+            if let Some(obstacle) = self.local_obstacle(name.borrowed(), &parts, estimated) {
                 return Some((name, obstacle));
             }
         }
         None
     }
 
+    /// Returns the obstacle to one item's `parts` that this node's replicas show.
     fn local_obstacle(
         &self,
         name: NameRef<'_>,
@@ -68,28 +70,36 @@ impl Gateway {
         let has_choice = parts.iter().any(|part| part.options.choice.is_some());
         for part in parts {
             let own = part.borrowed();
-            let shard = self.local_site(&shards, part).map_or(home, |(site, _)| site.shard);
-            let alike = parts.iter().filter(|it| it.region == part.region);
-            let quantity = alike.map(|it| it.quantity).fold(0, u64::saturating_add);
-            let is_estimated = estimated.is_some_and(|it| std::ptr::eq(it, *part));
-            let choice = part.options.choice.as_ref();
-            let alone = (!is_estimated).then(|| self.estimate_placement(shard, own, choice));
-            let sum = (quantity > own.quantity).then(|| {
-                let sum = self.estimate_placement(shard, PlaceRef { quantity, ..own }, None)?;
-                Some(if has_choice { sum.with_withheld() } else { sum })
-            });
-            let mut estimates = alone.into_iter().chain(sum).flatten();
-            if let Some(estimate) = estimates.find(|it| it.is_unattainable()) {
-                return Some(CartObstacle::Stock(estimate));
+            let shard = self.local_site(&shards, part).map_or(home, |found| found.site.shard);
+            let same_region = parts.iter().filter(|other| other.region == part.region);
+            let quantity = same_region.map(|other| other.quantity).fold(0, u64::saturating_add);
+            if !is_estimated(part, estimated)
+                && let Some(alone) =
+                    self.estimate_placement(shard, own, part.options.choice.as_ref())
+                && alone.is_unattainable()
+            {
+                return Some(CartObstacle::Stock(alone));
+            }
+            if quantity > own.quantity
+                && let Some(sum) =
+                    self.estimate_placement(shard, PlaceRef { quantity, ..own }, None)
+            {
+                let sum = if has_choice { sum.with_withheld() } else { sum };
+                if sum.is_unattainable() {
+                    return Some(CartObstacle::Stock(sum));
+                }
             }
         }
+        if parts.len() <= 1 || !has_choice {
+            return None;
+        }
         let wishes: Vec<_> = parts.iter().map(|part| part.wish()).collect();
-        let is_hopeless = wishes.len() > 1
-            && has_choice
-            && self
-                .read_local(home, |it| it.hall_without_holds(name))??
-                .serving_order(&wishes)
-                .is_none();
-        is_hopeless.then_some(CartObstacle::SameSeats)
+        let empty_hall = self.read_local(home, |ledger| ledger.hall_without_holds(name))??;
+        empty_hall.serving_order(&wishes).is_none().then_some(CartObstacle::SameSeats)
     }
+}
+
+/// Returns whether `part` is the very placement that the caller has estimated, not just an equal.
+fn is_estimated(part: &Place, estimated: Option<&Place>) -> bool {
+    estimated.is_some_and(|estimated| std::ptr::eq(estimated, part))
 }

@@ -4,8 +4,9 @@
 //! one for ever, so its return may follow the reads at any time.
 
 use holdfast_ledger::shop::cart::LineRef;
-use holdfast_ledger::{Answer, Found, HoldId, HoldView, Query, Return};
+use holdfast_ledger::{Found, HoldId, HoldView, Query, Return};
 
+use super::lines::hold_in;
 use crate::runtime::Instant;
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::{Consistency, Outcome, Statement};
@@ -32,20 +33,17 @@ impl Gateway {
         let mut lines = Vec::new();
         for reply in self.send(reads, Consistency::Linearizable, deadline).await {
             let answer = FailedReply::check(reply.unknown_as_late())?.into_answer();
-            lines.push(if let Some(Answer::Hold { hold, .. }) = answer {
-                Some(hold)
-            } else {
-                None
-            });
+            lines.push(answer.and_then(hold_in));
         }
-        let number =
-            lines.iter().position(|it| it.as_ref().is_some_and(|it| it.id == returned.hold));
-        let owns =
-            |it: &&HoldView| it.bundle_parts().iter().any(|it| Some(it.line.into()) == number);
-        let bundle = lines.iter().flatten().chain([cart]).map(Box::as_ref).find(owns);
+        let number = lines
+            .iter()
+            .position(|line| line.as_ref().is_some_and(|line| line.id == returned.hold));
+        let has_the_part = |bundle: &&HoldView| {
+            bundle.bundle_parts().iter().any(|part| Some(part.line.into()) == number)
+        };
+        let mut holds = lines.iter().flatten().chain([cart]).map(Box::as_ref);
+        let Some(bundle) = holds.find(has_the_part) else { return Ok(true) };
         // A part that shipped alone stays sold when its bundle is returned.
-        Ok(bundle.is_none_or(|it| {
-            returned.options.after_shipment && it.sold == 0 && it.came_back() == 0
-        }))
+        Ok(returned.options.after_shipment && bundle.sold == 0 && bundle.came_back() == 0)
     }
 }

@@ -11,7 +11,7 @@ use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::shop::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
     Found, HoldSearch, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, Query, Refusal,
-    SearchPoint,
+    SearchPoint, ShardId,
 };
 
 use super::sales::{missing_from, refused_line};
@@ -22,6 +22,14 @@ use crate::shard::{Consistency, Outcome, Statement};
 
 /// The holds of one buyer that a search reads at a time.
 const PAGE_HOLDS: usize = 1_000;
+
+/// The holds that an order's key has made.
+struct OrderTraces {
+    /// The order in the book.
+    own: Option<HoldView>,
+    /// The separate sales on its items.
+    sales: Vec<HoldView>,
+}
 
 impl Gateway {
     /// Returns whether a recovery or a restore has made the cluster.
@@ -39,8 +47,11 @@ impl Gateway {
         if !order.is_order() || order.cart.options.paid || !self.is_recovered() {
             return Ok(None);
         }
-        let (own, sales) = Box::pin(self.traces_of(order, deadline)).await?;
-        Ok(sales.into_iter().next().filter(|_| own.is_none()).map(Box::new))
+        let OrderTraces { own, sales } = Box::pin(self.traces_of(order, deadline)).await?;
+        if own.is_some() {
+            return Ok(None);
+        }
+        Ok(sales.into_iter().next().map(Box::new))
     }
 
     /// Returns the hold of an order's key in the book, and its separate sales.
@@ -48,17 +59,21 @@ impl Gateway {
         &self,
         order: &CartOrder,
         deadline: Instant,
-    ) -> Result<(Option<HoldView>, Vec<HoldView>), FailedReply> {
+    ) -> Result<OrderTraces, FailedReply> {
         let mut scopes = vec![order.cart.borrowed().key_scope().owned()];
         for line in order.lines.iter().filter(|line| !line.is_part()) {
             for item in items_of(line) {
                 let name = ItemName { item: item.clone(), ..line.name.clone() };
                 let scope = KeyScope { name, region: line.region.clone(), ..scopes[0].clone() };
-                scopes.extend(Some(scope).filter(|scope| !scopes.contains(scope)));
+                if !scopes.contains(&scope) {
+                    scopes.push(scope);
+                }
             }
         }
         let mut holds = self.holds_of(scopes, deadline).await?.into_iter();
-        Ok((holds.next().flatten(), holds.flatten().filter(HoldView::is_separate_sale).collect()))
+        let own = holds.next().flatten();
+        let sales = holds.flatten().filter(HoldView::is_separate_sale).collect();
+        Ok(OrderTraces { own, sales })
     }
 
     /// Finds the scope of a separate sale with an order's key, unless the book has that order. A
@@ -68,43 +83,58 @@ impl Gateway {
         order: &KeyScope,
         deadline: Instant,
     ) -> Result<Option<KeyScope>, CartError> {
-        if !self.is_recovered()
-            || order.buyer.is_none()
-            || self.hold_of(order.clone(), deadline).await?.is_some()
-        {
+        if !self.is_recovered() || order.buyer.is_none() {
             return Ok(None);
         }
-        let mut shards = Vec::new();
-        for is_first in [true, false] {
-            let tenant = &order.name.tenant;
-            let next =
-                if is_first { self.homes_of(tenant) } else { self.shards_beside_homes(tenant) };
-            for shard in next {
-                let query = Query::Items { tenant: tenant.clone(), after: None, limit: 0 };
-                if !self.catch_up_with_leader(query, Some(shard), deadline).await? {
-                    return Err(CartError::Unknown);
-                }
-                shards.push(shard);
-            }
+        if self.hold_of(order.clone(), deadline).await?.is_some() {
+            return Ok(None);
         }
         let tenant = &order.name.tenant;
+        let mut shards = Vec::new();
+        for shard in self.homes_of(tenant) {
+            self.catch_up_on(shard, tenant, deadline).await?;
+            shards.push(shard);
+        }
+        // Only homes that have caught up know all the other shards of the tenant.
+        for shard in self.shards_beside_homes(tenant) {
+            self.catch_up_on(shard, tenant, deadline).await?;
+            shards.push(shard);
+        }
         let buyer = order.buyer.as_deref();
         let search = HoldSearch { tenant, buyer, ..HoldSearch::default() };
         let mut from = SearchPoint::default();
         while runtime::now() < deadline {
             let page = self.search_holds(&shards, search, &from, PAGE_HOLDS, deadline).await?;
-            let scope =
-                |it: HoldView| KeyScope { name: it.name, region: Some(it.region), ..order.clone() };
+            let scope = |sale: HoldView| KeyScope {
+                name: sale.name,
+                region: Some(sale.region),
+                ..order.clone()
+            };
             let sales = page.holds.into_iter().filter(HoldView::is_separate_sale);
             let mut scopes: Vec<_> = sales.map(scope).collect();
             scopes.dedup();
             let mut holds = self.holds_of(scopes, deadline).await?.into_iter().flatten();
-            match (holds.find(HoldView::is_separate_sale), page.next) {
-                (None, Some(next)) => from = next,
-                (sale, _) => return Ok(sale.map(scope)),
+            if let Some(sale) = holds.find(HoldView::is_separate_sale) {
+                return Ok(Some(scope(sale)));
             }
+            let Some(next) = page.next else { return Ok(None) };
+            from = next;
         }
         Err(CartError::Unknown)
+    }
+
+    /// Waits until this node's replica of a shard has all that its leader has applied.
+    async fn catch_up_on(
+        &self,
+        shard: ShardId,
+        tenant: &str,
+        deadline: Instant,
+    ) -> Result<(), CartError> {
+        let query = Query::Items { tenant: tenant.to_owned(), after: None, limit: 0 };
+        if !self.catch_up_with_leader(query, Some(shard), deadline).await? {
+            return Err(CartError::Unknown);
+        }
+        Ok(())
     }
 
     /// Fills in a paid order's items and seats from the holds of its key. Returns a decision if
@@ -117,7 +147,7 @@ impl Gateway {
         if !order.is_order() {
             return Ok(None);
         }
-        let (own, sales) = self.traces_of(order, deadline).await?;
+        let OrderTraces { own, sales } = self.traces_of(order, deadline).await?;
         let sale = Box::pin(self.substitute_of(own.as_ref(), deadline)).await?;
         let lines = self.requested_lines(sale.as_deref().or(own.as_ref()), deadline).await?;
         order.cart.ttl_ms = None;
@@ -130,45 +160,14 @@ impl Gateway {
             // That sale has made the exchange.
             order.cart.options.returns = None;
         }
-        let Some(own) = own else {
-            let is_split =
-                order.lines.iter().all(|it| sales.iter().any(|sale| sale.name == it.name));
-            let Some(sale) = sales.first().filter(|_| is_split) else { return Ok(None) };
-            let known = CartDecision::Replayed { cart: Box::new(sale.clone()), lines: None };
-            return Ok(missing_from(sales.iter().collect(), order).or(Some(known)));
-        };
+        let Some(own) = own else { return Ok(replay_of_split(order, &sales)) };
         if own.sells_lines() == Some(true) || own.replaced_by().is_some() {
             return Ok(None);
         }
         if own.sells_lines().is_some() {
             name_seats(&mut order.lines, &lines);
         }
-        if own.state == HoldState::Expired && lines.len() < own.requested_lines() {
-            // The order has outlived its lines, and knows only their items.
-            let sites = own.lines().into_iter().take(own.requested_lines());
-            let items: BTreeSet<_> =
-                sites.map(|it| (it.site.bucket.home, it.site.bucket.item)).collect_tree();
-            let refusal = Refusal::invalid("lines", "must have all lines of the key's order");
-            return Ok((order.lines.len() < items.len()).then_some(CartDecision::Refused(refusal)));
-        }
-        let paid: u64 = order.lines.iter().map(|line| line.quantity).sum();
-        if own.state == HoldState::Expired
-            && paid == lines.iter().map(|line| line.quantity).sum::<u64>()
-            && own.had_choice(&lines)
-        {
-            // A lost renewal may have chosen other items.
-            return Ok(None);
-        }
-        let lacks_units = |line: &HoldView| {
-            let had = lines.iter().filter(|it| it.name == line.name).map(|it| it.quantity);
-            let has = order.lines.iter().filter(|it| it.name == line.name).map(|it| it.quantity);
-            has.sum::<u64>() < had.sum()
-        };
-        let lacking = lines.iter().find(|it| own.state != HoldState::Released && lacks_units(it));
-        Ok(lacking.map(|HoldView { name: ItemName { item, .. }, .. }| {
-            let rule = format!("must have all units of the key's order, also those of `{item}`");
-            CartDecision::Refused(Refusal::invalid("lines", &rule))
-        }))
+        Ok(check_covers(order, &own, &lines).err().map(CartDecision::Refused))
     }
 
     /// Refuses a new sale on an item if an order with its key has sold those units, or still can.
@@ -183,20 +182,22 @@ impl Gateway {
         let scope = sale.cart.borrowed().key_scope().owned().in_book();
         let Some(order) = self.hold_of(scope, deadline).await? else { return Ok(None) };
         let lines = self.requested_lines(Some(&order), deadline).await?;
+        let is_sold = order.sells_lines() == Some(true);
         let is_repeated = |line: &HoldView| {
-            sale.parts().any(|(_, place)| place.name == line.name)
-                && (order.sells_lines() != Some(true) || line.sells_lines() != Some(false))
+            let is_in_sale = sale.parts().any(|(_, place)| place.name == line.name);
+            is_in_sale && (!is_sold || line.sells_lines() != Some(false))
         };
+        // An unsold order outlives its lines, and a renewal brings them back.
+        let may_have_item = !is_sold && lines.len() < order.requested_lines();
+        if !may_have_item && !lines.iter().any(is_repeated) {
+            return Ok(None);
+        }
         let rule = format!(
             "is in the order {} with this buyer and key: record that order, with POST /v1/sales or \
              a file of all its rows",
             order.id
         );
-        // An unsold order outlives its lines, and a renewal brings them back.
-        let may_have_item =
-            order.sells_lines() != Some(true) && lines.len() < order.requested_lines();
-        Ok((may_have_item || lines.iter().any(is_repeated))
-            .then(|| CartDecision::Refused(Refusal::invalid("item", &rule))))
+        Ok(Some(CartDecision::Refused(Refusal::invalid("item", &rule))))
     }
 
     /// Reads the order that was recorded in place of an expired one.
@@ -205,10 +206,11 @@ impl Gateway {
         order: Option<&HoldView>,
         deadline: Instant,
     ) -> Result<Option<Box<HoldView>>, FailedReply> {
-        let expired = order.filter(|it| it.state == HoldState::Expired);
-        let Some((order, id)) = expired.zip(expired.and_then(HoldView::replaced_by)) else {
+        let Some(order) = order else { return Ok(None) };
+        if order.state != HoldState::Expired {
             return Ok(None);
-        };
+        }
+        let Some(id) = order.replaced_by() else { return Ok(None) };
         let query = Statement::query(Query::Hold { id, tenant: order.name.tenant.clone() }, None);
         let reply = self.forward(query, Consistency::Leader, deadline).await;
         let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
@@ -234,6 +236,55 @@ impl Gateway {
     }
 }
 
+/// Decides a paid order that the book lacks, if each of its lines has a separate sale.
+fn replay_of_split(order: &CartOrder, sales: &[HoldView]) -> Option<CartDecision> {
+    let first = sales.first()?;
+    let has_sale = |line: &Place| sales.iter().any(|sale| sale.name == line.name);
+    if !order.lines.iter().all(has_sale) {
+        return None;
+    }
+    if let Some(refusal) = missing_from(sales.iter().collect(), order) {
+        return Some(refusal);
+    }
+    Some(CartDecision::Replayed { cart: Box::new(first.clone()), lines: None })
+}
+
+/// Checks that a paid order has all units of `own`, the unsold order of its key. `own_lines` are
+/// the requested lines of `own` that still exist.
+fn check_covers(paid: &CartOrder, own: &HoldView, own_lines: &[HoldView]) -> Result<(), Refusal> {
+    let is_expired = own.state == HoldState::Expired;
+    if is_expired && own_lines.len() < own.requested_lines() {
+        // The order has outlived its lines, and knows only their items.
+        let requested = own.lines().into_iter().take(own.requested_lines());
+        let items: BTreeSet<_> =
+            requested.map(|line| (line.site.bucket.home, line.site.bucket.item)).collect_tree();
+        if paid.lines.len() < items.len() {
+            return Err(Refusal::invalid("lines", "must have all lines of the key's order"));
+        }
+        return Ok(());
+    }
+    let paid_units: u64 = paid.lines.iter().map(|line| line.quantity).sum();
+    let own_units: u64 = own_lines.iter().map(|line| line.quantity).sum();
+    if is_expired && paid_units == own_units && own.had_choice(own_lines) {
+        // A lost renewal may have chosen other items.
+        return Ok(());
+    }
+    if own.state == HoldState::Released {
+        return Ok(());
+    }
+    for HoldView { name, .. } in own_lines {
+        let had = own_lines.iter().filter(|line| line.name == *name).map(|line| line.quantity);
+        let has = paid.lines.iter().filter(|line| line.name == *name).map(|line| line.quantity);
+        if has.sum::<u64>() < had.sum() {
+            let item = &name.item;
+            let rule = format!("must have all units of the key's order, also those of `{item}`");
+            return Err(Refusal::invalid("lines", &rule));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a line's item, and then its alternatives.
 fn items_of(line: &Place) -> impl Iterator<Item = &String> {
     std::iter::once(&line.name.item).chain(line.options.alternatives.iter().flatten())
 }
@@ -265,17 +316,24 @@ fn choose_items<'a>(
 
 /// Gives each line that asks for the best seats the seats that it had in the ended order.
 fn name_seats(lines: &mut [Place], old: &[HoldView]) {
-    let named = |line: &Place| line.options.named_seats()?.iter().next().map(str::to_owned);
     for had in old {
         let Some(seats) = had.facts.as_ref().and_then(|facts| facts.units.as_ref()) else {
             continue;
         };
-        let is_like = |it: &Place| it.name == had.name && it.quantity == had.quantity;
-        let has_seat = |it: &Place| named(it).is_some_and(|seat| seats.contains(&seat));
-        if !lines.iter().any(|it| is_like(it) && has_seat(it))
-            && let Some(line) = lines.iter_mut().find(|it| is_like(it) && named(it).is_none())
-        {
+        let is_alike = |line: &Place| line.name == had.name && line.quantity == had.quantity;
+        let names_them =
+            |line: &Place| first_named_seat(line).is_some_and(|seat| seats.contains(&seat));
+        if lines.iter().any(|line| is_alike(line) && names_them(line)) {
+            continue;
+        }
+        let unnamed =
+            lines.iter_mut().find(|line| is_alike(line) && first_named_seat(line).is_none());
+        if let Some(line) = unnamed {
             line.options.choice = Some(UnitChoice::Named(UnitIds(seats.join("\n"))));
         }
     }
+}
+
+fn first_named_seat(line: &Place) -> Option<String> {
+    line.options.named_seats()?.iter().next().map(str::to_owned)
 }

@@ -28,8 +28,8 @@ impl Gateway {
         if let Some(decision) = Box::pin(self.prepare_paid_order(order, deadline)).await? {
             return Ok((decision, Origin::default()));
         }
-        let mut known = self.holds_of_key(order, &order.cart.key, deadline).await?;
-        let own = known.remove(0);
+        let mut line_holds = self.holds_of_key(order, &order.cart.key, deadline).await?;
+        let own = line_holds.remove(0);
         if own.is_none()
             && let Some(refusal) = Box::pin(self.check_not_ordered(order, deadline)).await?
         {
@@ -42,42 +42,38 @@ impl Gateway {
             let rule = "is required, because the key has a cart that has ended";
             return Ok((CartDecision::Refused(Refusal::invalid("lines", rule)), Origin::default()));
         }
-        for hold in &mut known {
-            hold.take_if(|it| !it.is_separate_sale());
-        }
-        let open: Vec<_> = (0..known.len()).filter(|at| known[*at].is_none()).collect();
-        let lines = open.iter().map(|at| order.lines[*at].clone()).collect();
-        let mut rest = CartOrder { cart: order.cart.clone(), lines };
-        let (decision, origin) = Box::pin(self.place_paid(&mut rest, deadline)).await?;
-        let (cart, lines, is_new) = match decision {
-            CartDecision::Placed { cart, lines } => (cart, Some(lines), true),
-            CartDecision::Replayed { cart, lines } => (cart, lines, false),
-            CartDecision::StillSold(cart) => (cart, None, false),
-            CartDecision::Refused(_) => return Ok((decision, origin)),
-            CartDecision::LineRefused(RefusedLine { refused: (at, why), .. }) => {
-                let at = open.get(at).copied().unwrap_or(at + order.lines.len() - open.len());
-                order.lines.extend(rest.lines.drain(open.len()..));
-                return Ok((refused_line(at, why), origin));
+        let separate_sales: Vec<_> =
+            line_holds.into_iter().map(|hold| hold.filter(HoldView::is_separate_sale)).collect();
+
+        let (decision, origin) =
+            Box::pin(self.place_unsold(order, &separate_sales, deadline)).await?;
+        let is_new = matches!(decision, CartDecision::Placed { .. });
+        let (cart, mut lines) = match decision {
+            CartDecision::Placed { cart, lines } => (cart, Some(lines)),
+            CartDecision::Replayed { cart, lines } => (cart, lines),
+            CartDecision::StillSold(cart) => (cart, None),
+            CartDecision::Refused(_) | CartDecision::LineRefused(_) => {
+                return Ok((decision, origin));
             }
         };
         if cart.sells_lines() == Some(false) {
             return Ok((CartDecision::Refused(refusal_of(cart, lapsed)?), origin));
         }
-        let lines = match lines {
-            None if cart.cart().is_some() => {
-                Some(self.settle_lines(&cart, deadline).await.ok_or(CartError::Unknown)?)
-            }
-            lines => lines,
-        };
+
+        if lines.is_none() && cart.cart().is_some() {
+            lines = Some(self.settle_lines(&cart, deadline).await.ok_or(CartError::Unknown)?);
+        }
         let has_ended = |line: &HoldView| line.sells_lines() == Some(false);
         if cart.sells_lines().is_none() && lines.iter().flatten().any(has_ended) {
             // The cart has ended since it was read, so its lines prove nothing. A retry decides.
             return Err(CartError::Unknown);
         }
-        let holds = lines.iter().flatten().chain(known.iter().flatten()).chain([&*cart]).collect();
+        let holds =
+            lines.iter().flatten().chain(separate_sales.iter().flatten()).chain([&*cart]).collect();
         if let Some(refusal) = self.find_missing(holds, order, own.as_ref(), deadline).await? {
             return Ok((refusal, origin));
         }
+
         match cart.sells_lines() {
             Some(true) if is_new => Ok((CartDecision::Placed { cart, lines: Vec::new() }, origin)),
             Some(true) => Ok((CartDecision::Replayed { cart, lines }, origin)),
@@ -89,6 +85,28 @@ impl Gateway {
         }
     }
 
+    /// Places an order without its lines that have a separate sale. `separate_sales` has one entry
+    /// for each line. A refused line is numbered as in `order`.
+    async fn place_unsold(
+        &self,
+        order: &mut CartOrder,
+        separate_sales: &[Option<HoldView>],
+        deadline: Instant,
+    ) -> Result<(CartDecision, Origin), CartError> {
+        let unsold: Vec<_> =
+            (0..separate_sales.len()).filter(|at| separate_sales[*at].is_none()).collect();
+        let lines = unsold.iter().map(|at| order.lines[*at].clone()).collect();
+        let mut rest = CartOrder { cart: order.cart.clone(), lines };
+        let (decision, origin) = self.place_paid(&mut rest, deadline).await?;
+        let CartDecision::LineRefused(RefusedLine { refused: (at, why), .. }) = decision else {
+            return Ok((decision, origin));
+        };
+        // The parts of bundles follow the requested lines, in `rest` as in `order`.
+        let at = unsold.get(at).copied().unwrap_or(at + order.lines.len() - unsold.len());
+        order.lines.extend(rest.lines.drain(unsold.len()..));
+        Ok((refused_line(at, why), origin))
+    }
+
     /// As [`missing_from`], and also looks for the lines of `cart` that a restore has sold under
     /// keys of their own.
     async fn find_missing(
@@ -98,8 +116,8 @@ impl Gateway {
         cart: Option<&HoldView>,
         deadline: Instant,
     ) -> Result<Option<CartDecision>, FailedReply> {
-        let missing = missing_from(holds.clone(), order);
-        let Some(cart) = cart.filter(|_| missing.is_some()) else { return Ok(missing) };
+        let Some(refusal) = missing_from(holds.clone(), order) else { return Ok(None) };
+        let Some(cart) = cart else { return Ok(Some(refusal)) };
         let mut others = Vec::new();
         for number in 0..cart.requested_lines() {
             let key = paid_line_key(cart.id, Some(number));
@@ -126,24 +144,22 @@ impl Gateway {
         scopes: Vec<KeyScope>,
         deadline: Instant,
     ) -> Result<Vec<Option<HoldView>>, FailedReply> {
-        let read = |scope: KeyScope| async move {
-            loop {
-                let reply = self.receipt(scope.clone(), Consistency::Leader, deadline).await;
-                if reply.outcome != Outcome::InFlight {
-                    return reply;
-                } else if !pause(deadline).await {
-                    return Reply::bare(Outcome::Late);
-                }
+        let reads =
+            Vec::from_iter(scopes.into_iter().map(|scope| self.final_receipt(scope, deadline)));
+        join_all(reads).await.into_iter().map(committed_hold).collect()
+    }
+
+    /// Reads the receipt of a key from its leader, once no request with that key is in flight.
+    async fn final_receipt(&self, scope: KeyScope, deadline: Instant) -> Reply {
+        loop {
+            let reply = self.receipt(scope.clone(), Consistency::Leader, deadline).await;
+            if reply.outcome != Outcome::InFlight {
+                return reply;
             }
-        };
-        let hold = |reply: Reply| {
-            let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
-            let Outcome::Found(Found::Receipt(Receipt::Committed(hold))) = outcome else {
-                return Ok(None);
-            };
-            Ok(Some(*hold))
-        };
-        join_all(Vec::from_iter(scopes.into_iter().map(read))).await.into_iter().map(hold).collect()
+            if !pause(deadline).await {
+                return Reply::bare(Outcome::Late);
+            }
+        }
     }
 
     /// Sells a single hold, or places a cart.
@@ -152,25 +168,26 @@ impl Gateway {
         order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
-        if order.lines.is_empty() {
-            let place = Command::Place(order.cart.clone());
-            let reply = self.forward(place.into(), Consistency::Leader, deadline).await;
-            if !needs_parts(&reply) {
-                let origin = Origin::of(&reply);
-                let answer = FailedReply::check(reply)?.into_answer();
-                let Some(Answer::Hold { hold: cart, replayed }) = answer else {
-                    return Err(CartError::Unknown);
-                };
-                let decision = match replayed {
-                    true => CartDecision::Replayed { cart, lines: None },
-                    false => CartDecision::Placed { cart, lines: Vec::new() },
-                };
-                return Ok((decision, origin));
-            }
+        if !order.lines.is_empty() {
+            return self.place_cart(order, None, deadline).await;
         }
-        self.place_cart(order, None, deadline).await
+        let place = Command::Place(order.cart.clone());
+        let reply = self.forward(place.into(), Consistency::Leader, deadline).await;
+        if needs_parts(&reply) {
+            return self.place_cart(order, None, deadline).await;
+        }
+        let origin = Origin::of(&reply);
+        let answer = FailedReply::check(reply)?.into_answer();
+        let Some(Answer::Hold { hold: cart, replayed }) = answer else {
+            return Err(CartError::Unknown);
+        };
+        if replayed {
+            return Ok((CartDecision::Replayed { cart, lines: None }, origin));
+        }
+        Ok((CartDecision::Placed { cart, lines: Vec::new() }, origin))
     }
 
+    /// Confirms a paid cart that is still held, and sells its lines.
     async fn confirm_paid(
         &self,
         cart: &HoldView,
@@ -184,12 +201,20 @@ impl Gateway {
             return Err(CartError::Unknown);
         };
         let lines = self.settle_lines(&cart, deadline).await.ok_or(CartError::Unknown)?;
-        let decision = match replayed {
-            true => CartDecision::Replayed { cart, lines: Some(lines) },
-            false => CartDecision::Placed { cart, lines },
-        };
-        Ok((decision, origin))
+        if replayed {
+            return Ok((CartDecision::Replayed { cart, lines: Some(lines) }, origin));
+        }
+        Ok((CartDecision::Placed { cart, lines }, origin))
     }
+}
+
+/// Returns the hold in the reply to a query for a receipt, if the key has one.
+fn committed_hold(reply: Reply) -> Result<Option<HoldView>, FailedReply> {
+    let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
+    let Outcome::Found(Found::Receipt(Receipt::Committed(hold))) = outcome else {
+        return Ok(None);
+    };
+    Ok(Some(*hold))
 }
 
 /// Refuses a sale whose hold has ended. If it ended during this attempt, a retry gets a substitute.
@@ -198,7 +223,10 @@ fn refusal_of(hold: Box<HoldView>, before: Option<&HoldView>) -> Result<Refusal,
     if hold.state == HoldState::Released && (had_ended || hold.note.as_deref() != Some(PAID_NOTE)) {
         return Ok(Refusal::HoldReleased { hold });
     }
-    had_ended.then_some(Refusal::HoldExpired { hold }).ok_or(CartError::Unknown)
+    if had_ended {
+        return Ok(Refusal::HoldExpired { hold });
+    }
+    Err(CartError::Unknown)
 }
 
 /// A refused paid cart does not use up its key, because the next attempt gets a substitute.
@@ -211,23 +239,28 @@ pub(super) fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Opti
     holds.retain(|hold| !hold.is_part() && hold.sells_lines() != Some(false));
     holds.sort_by_key(|hold| hold.id);
     holds.dedup_by_key(|hold| hold.id);
-    let is_missing = |(_, place): &(_, &Place)| {
-        let holds = || holds.iter().filter(|hold| hold.name == place.name);
-        let wanted = order.parts().filter(|(_, other)| other.name == place.name);
-        let units: u64 = holds().map(|hold| hold.quantity).sum();
-        let seats = || holds().flat_map(|it| seats_of(it));
-        let named = place.options.named_seats().into_iter().flat_map(|ids| ids.iter());
-        let unknown = named.filter(|id| seats().all(|it| it != id)).count();
-        // A hold no longer names the seats that it has given back.
-        units < wanted.map(|(_, other)| other.quantity).sum()
-            || units < (seats().count() + unknown) as u64
+    let mut with_units = order.parts().filter(|(_, place)| place.name.stock_item().is_some());
+    let (line, _) = with_units.find(|(_, place)| lacks_units(&holds, order, place))?;
+    let Some(at) = line else {
+        return Some(CartDecision::Refused(Refusal::KeyReused { field: "quantity".to_owned() }));
     };
-    Some(match order.parts().filter(|(_, it)| it.name.stock_item().is_some()).find(is_missing)?.0 {
-        None => CartDecision::Refused(Refusal::KeyReused { field: "quantity".to_owned() }),
-        Some(at) => {
-            let rule = "has units that the key's hold lacks: record them alone, with the same key \
-                        and buyer, and repeat this call";
-            refused_line(at, Refusal::invalid("item", rule))
-        }
-    })
+    let rule = "has units that the key's hold lacks: record them alone, with the same key and \
+                buyer, and repeat this call";
+    Some(refused_line(at, Refusal::invalid("item", rule)))
+}
+
+/// Returns whether `holds` lack some of the order's units on the item of `place`, or its seats.
+fn lacks_units(holds: &[&HoldView], order: &CartOrder, place: &Place) -> bool {
+    let on_item = || holds.iter().filter(|hold| hold.name == place.name);
+    let held: u64 = on_item().map(|hold| hold.quantity).sum();
+    let same_item = order.parts().filter(|(_, other)| other.name == place.name);
+    let wanted: u64 = same_item.map(|(_, other)| other.quantity).sum();
+    if held < wanted {
+        return true;
+    }
+    let held_seats = || on_item().flat_map(|hold| seats_of(hold));
+    let named = place.options.named_seats().into_iter().flat_map(|ids| ids.iter());
+    let unknown = named.filter(|id| held_seats().all(|seat| seat != id)).count();
+    // A hold no longer names the seats that it has given back.
+    held < (held_seats().count() + unknown) as u64
 }

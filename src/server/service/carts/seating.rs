@@ -16,6 +16,13 @@ use crate::shard::{Consistency, Outcome};
 /// How often units are chosen while other buyers take them first. Then the ledger chooses.
 const CHOICES_MAX: usize = 3;
 
+/// The units that one part of a cart gets in a hall.
+struct SeatingTurn {
+    /// The number of the line, or `None` for the cart's own part.
+    line: Option<usize>,
+    units: UnitIds,
+}
+
 impl Gateway {
     /// Runs attempts until one is not refused because of this node's own choice.
     pub(super) async fn drive_seated(
@@ -39,10 +46,11 @@ impl Gateway {
             }
             for hall in order.contested_items() {
                 let turns = self.serving_order(order, hall, deadline).await.unwrap_or_default();
-                driver.reorder(&turns.iter().filter_map(|(line, _)| *line).collect::<Vec<_>>());
-                let own_later = turns.into_iter().skip(1).find(|(line, _)| line.is_none());
-                if let Some((_, units)) = own_later.filter(|_| is_new) {
-                    driver.seat(units);
+                let lines: Vec<_> = turns.iter().filter_map(|turn| turn.line).collect();
+                driver.reorder(&lines);
+                let own_later = turns.into_iter().skip(1).find(|turn| turn.line.is_none());
+                if is_new && let Some(turn) = own_later {
+                    driver.seat(turn.units);
                     is_seated = true;
                 }
             }
@@ -71,22 +79,24 @@ impl Gateway {
             let origin = Origin::of(&reply);
             if let Outcome::Found(Found::Receipt(receipt)) = reply.outcome {
                 return Ok((Some(receipt), origin));
-            } else if reply.outcome != Outcome::InFlight {
+            }
+            if reply.outcome != Outcome::InFlight {
                 return Ok((None, origin));
-            } else if !pause(deadline).await {
+            }
+            if !pause(deadline).await {
                 return Err(CartError::Unknown);
             }
         }
     }
 
-    /// Returns the cart's parts for one hall in an order that meets them all, each as its line's
-    /// number and its units. The cart's own part counts only until it is placed.
+    /// Returns the cart's parts for one hall in an order that meets them all. The cart's own part
+    /// counts only until it is placed.
     async fn serving_order(
         &self,
         order: &CartOrder,
         hall: &ItemName,
         deadline: Instant,
-    ) -> Option<Vec<(Option<usize>, UnitIds)>> {
+    ) -> Option<Vec<SeatingTurn>> {
         // An outdated choice is only refused, so a replica that still lags may make it.
         self.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
         let key = Query::Receipt(order.cart.borrowed().key_scope().owned());
@@ -95,9 +105,10 @@ impl Gateway {
             Some((ledger.hall_now(hall.borrowed())?, is_placed))
         };
         let (copy, is_placed) = self.read_local(self.home_of(hall.borrowed()), read)??;
-        let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.name == *hall);
-        let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();
+        let parts = order.parts().skip(is_placed.into()).filter(|(_, part)| part.name == *hall);
+        let (lines, wishes): (Vec<_>, Vec<_>) =
+            parts.map(|(line, part)| (line, part.wish())).unzip();
         let turns = copy.serving_order(&wishes)?;
-        Some(turns.into_iter().map(|(at, units)| (lines[at], units)).collect())
+        Some(turns.into_iter().map(|(at, units)| SeatingTurn { line: lines[at], units }).collect())
     }
 }

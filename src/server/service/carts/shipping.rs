@@ -56,8 +56,9 @@ enum LineShipment {
 }
 
 impl Gateway {
-    /// Ships an order with distant lines and a `unit_count` under schema version 8. The
-    /// lines are read before the shipment, and again after it, when none can be cancelled any more.
+    /// Ships an order with distant lines and a `unit_count`, on a shard that does not yet follow
+    /// `Rule::DistantLinesActAtOnce`. The lines are read before the shipment, and again after it,
+    /// when none can be cancelled any more.
     pub(crate) async fn ship_counted(&self, reply: &mut Reply, ship: &Ship, deadline: Instant) {
         let Outcome::Answered(Answer::Refused(Refusal::NotCompared { hold })) = &reply.outcome
         else {
@@ -87,9 +88,11 @@ impl Gateway {
         let Some(lines) = Box::pin(self.settle_lines(order, deadline)).await else {
             return Some(Outcome::Unknown);
         };
+        if ship.unit_count == Some(HoldView::unit_count(&lines)) {
+            return None;
+        }
         let refusal = Refusal::OrderChanged { hold: Box::new(order.clone()) };
-        (ship.unit_count != Some(HoldView::unit_count(&lines)))
-            .then_some(Outcome::Answered(Answer::Refused(refusal)))
+        Some(Outcome::Answered(Answer::Refused(refusal)))
     }
 
     /// Ships the lines of the hold in `reply`, which answers its own shipment. The outcome becomes
@@ -112,13 +115,17 @@ impl Gateway {
         let deadline = deadline - REPLY_MARGIN;
         let count = if reach.of(hold) == ShipReach::Whole { hold.requested_lines() } else { 0 };
         let requested = (0..=u8::MAX).zip(hold.lines()).take(count);
-        let lines = join_all(requested.map(|line| self.ship_requested(hold, line, deadline)));
+        let lines = join_all(
+            requested.map(|(number, line)| self.ship_requested(hold, number, line, deadline)),
+        );
         let (parts, lines) = join(self.ship_parts(hold, hold.shipped(), deadline), lines).await;
-        reply.outcome = match lines.into_iter().fold(own.max(parts), Ord::max) {
+        let overall = lines.into_iter().fold(own.max(parts), Ord::max);
+        reply.outcome = match overall {
             Absent | Returned => return,
             Unknown => Outcome::Unknown,
-            all @ (Repeated | Recorded) => {
-                Outcome::Answered(Answer::Hold { hold: hold.clone(), replayed: all == Repeated })
+            Repeated | Recorded => {
+                let replayed = overall == Repeated;
+                Outcome::Answered(Answer::Hold { hold: hold.clone(), replayed })
             }
         };
     }
@@ -127,7 +134,8 @@ impl Gateway {
     async fn ship_requested(
         &self,
         cart: &HoldView,
-        (number, line): (u8, LineRef),
+        number: u8,
+        line: LineRef,
         deadline: Instant,
     ) -> LineShipment {
         match self.ship_line(line, u64::MAX, deadline).await {
@@ -138,8 +146,8 @@ impl Gateway {
             (LineShipment::Absent, None) => {
                 // The parts of a pre-order can outlive their bundle.
                 let parts = cart.parts_of(Some(number)).into_iter();
-                self.ship_all(parts.map(|it| (cart.line_of(it), u64::MAX)).collect(), deadline)
-                    .await
+                let totals = parts.map(|part| (cart.line_of(part), u64::MAX));
+                self.ship_all(totals.collect(), deadline).await
             }
             (own, None) => own,
         }
@@ -147,14 +155,19 @@ impl Gateway {
 
     /// Brings the parts of a bundle up to this many of its units.
     async fn ship_parts(&self, bundle: &HoldView, units: u64, deadline: Instant) -> LineShipment {
-        let parts = bundle.bundle_parts().into_iter().filter(|_| units > 0);
-        let totals = parts.map(|it| (bundle.line_of(it), units.saturating_mul(it.each)));
+        if units == 0 {
+            return LineShipment::Absent;
+        }
+        let parts = bundle.bundle_parts().into_iter();
+        let totals = parts.map(|part| (bundle.line_of(part), units.saturating_mul(part.each)));
         self.ship_all(totals.collect(), deadline).await
     }
 
+    /// Raises each line to its total, in parallel, and returns the greatest result.
     async fn ship_all(&self, totals: Vec<(LineRef, u64)>, deadline: Instant) -> LineShipment {
         let work = totals.into_iter().map(|(line, most)| self.ship_line(line, most, deadline));
-        join_all(work).await.into_iter().map(|it| it.0).max().unwrap_or(LineShipment::Absent)
+        let results = join_all(work).await.into_iter().map(|(result, _)| result);
+        results.max().unwrap_or(LineShipment::Absent)
     }
 
     /// Raises the running total of a sold cart's line to `most`, or to all its units if they are
@@ -181,7 +194,8 @@ impl Gateway {
                     let total = most.min(hold.shippable());
                     if total == 0 {
                         return (LineShipment::Returned, None);
-                    } else if hold.shipped() >= total || !hold.ships() {
+                    }
+                    if hold.shipped() >= total || !hold.ships() {
                         return (result, Some(hold));
                     }
                     result = LineShipment::Recorded;

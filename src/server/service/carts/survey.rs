@@ -8,6 +8,13 @@ use crate::runtime::Instant;
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::{Consistency, Outcome, Statement};
 
+/// The bucket that would grant a line.
+pub(super) struct FoundSite {
+    pub(super) site: LineSite,
+    /// The longest life that the line's item allows.
+    life_ms: u64,
+}
+
 impl Gateway {
     /// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.
     pub(super) async fn survey_cart(
@@ -20,9 +27,10 @@ impl Gateway {
         if shards.is_empty() {
             return Err(CartError::NotServing);
         }
-        let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
+        let read_own_item =
+            |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
         let home = self.home_of(name);
-        let (opens_at, is_hopeless) = self.read_local(home, own).unwrap_or_default();
+        let (opens_at, is_hopeless) = self.read_local(home, read_own_item).unwrap_or_default();
         let mut survey = CartSurvey {
             sites: Vec::with_capacity(order.lines.len()),
             life_ms: u64::MAX,
@@ -41,36 +49,42 @@ impl Gateway {
                 Some(found) => Ok(found),
                 None => self.remote_site(line, deadline).await?,
             };
-            let (site, life_ms) = match found {
+            let FoundSite { site, life_ms } = match found {
                 Ok(found) => found,
                 Err(refusal) => return Ok(CartSurvey { refused: Some((at, refusal)), ..survey }),
             };
             survey.sites.push(site);
             survey.life_ms = survey.life_ms.min(life_ms);
             // Most carts of a rush are refused for their own item, and need no probes.
-            let is_sure = || self.read_local(site.shard, |it| would_grant(it, line)) == Some(true);
-            if !is_hopeless && (is_limited || !is_sure()) {
+            if is_hopeless {
+                continue;
+            }
+            if is_limited || self.read_local(site.shard, |it| would_grant(it, line)) != Some(true) {
                 survey.doubtful.push(at);
             }
         }
         Ok(survey)
     }
 
-    /// Returns a line's site and the longest life that it allows, if the local replicas know them.
-    pub(super) fn local_site(&self, shards: &[ShardId], line: &Place) -> Option<(LineSite, u64)> {
+    /// Returns a line's site, if the local replicas know it.
+    pub(super) fn local_site(&self, shards: &[ShardId], line: &Place) -> Option<FoundSite> {
         let name = line.name.borrowed();
         let home = self.home_of(name);
-        let site_on = |shard| self.read_local(shard, |ledger| ledger.site_of(line)).flatten();
+        let site_on = |shard| {
+            let (site, life_ms) = self.read_local(shard, |ledger| ledger.site_of(line))??;
+            Some(FoundSite { site, life_ms })
+        };
         // Another shard may still have a copy of a deleted item of this name.
-        let is_current = |(site, _): &(LineSite, u64)| self.has_bucket_of(home, name, site.bucket);
+        let is_current = |found: &FoundSite| self.has_bucket_of(home, name, found.site.bucket);
         site_on(home).or_else(|| shards.iter().copied().filter_map(site_on).find(is_current))
     }
 
+    /// Asks the leader of a line's item for its site. The inner error refuses the line.
     async fn remote_site(
         &self,
         line: &Place,
         deadline: Instant,
-    ) -> Result<Result<(LineSite, u64), Refusal>, FailedReply> {
+    ) -> Result<Result<FoundSite, Refusal>, FailedReply> {
         let statement = Statement::query(Query::Item(line.name.clone()), None);
         let reply = self.forward(statement, Consistency::Leader, deadline).await;
         let Outcome::Found(Found::Item(item)) =
@@ -88,7 +102,8 @@ impl Gateway {
             return Ok(Err(Refusal::NotOwner));
         }
         let bucket = BucketRef { home: item.home, item: item.number, bucket: owner.bucket };
-        Ok(Ok((LineSite { shard: owner.shard, bucket }, item.definition.rules.lifetime_ms_max)))
+        let site = LineSite { shard: owner.shard, bucket };
+        Ok(Ok(FoundSite { site, life_ms: item.definition.rules.lifetime_ms_max }))
     }
 }
 
@@ -100,9 +115,13 @@ fn is_sold_out(ledger: &Ledger, cart: &Place) -> bool {
 }
 
 fn would_grant(ledger: &Ledger, line: &Place) -> bool {
-    // Only the gate knows whether a draw admits the buyer.
-    // A bundle whose `includes` has just changed would refuse only after the key is used up.
-    ledger.draw_named(line.name.borrowed()).is_none()
-        && !line.is_bundle_line()
-        && ledger.precheck(&line.probe()) == Precheck::Answer(Answer::Noted)
+    if ledger.draw_named(line.name.borrowed()).is_some() {
+        // Only the gate knows whether a draw admits the buyer.
+        return false;
+    }
+    if line.is_bundle_line() {
+        // A bundle whose `includes` has just changed would refuse only after the key is used up.
+        return false;
+    }
+    ledger.precheck(&line.probe()) == Precheck::Answer(Answer::Noted)
 }

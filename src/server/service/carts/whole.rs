@@ -22,11 +22,15 @@ type WholeResult = Result<Option<(CartOutcome, StepOrigins)>, CartError>;
 impl Gateway {
     /// Returns whether a cart can be sent as it was requested.
     pub(crate) fn is_ready(&self, order: &CartOrder) -> bool {
-        let is_ready = |it: &Ledger| it.is_local_as_requested(order) && !may_be_split(order, it);
-        !order.cart.options.paid
-            && order.sole_command_for().is_none()
-            && self.node.schema() >= READY_CARTS_SINCE
-            && self.read_local(self.home_of(order.cart.name.borrowed()), is_ready) == Some(true)
+        if order.cart.options.paid || order.sole_command_for().is_some() {
+            return false;
+        }
+        if self.node.schema() < READY_CARTS_SINCE {
+            return false;
+        }
+        let is_ready =
+            |home: &Ledger| home.is_local_as_requested(order) && !may_be_split(order, home);
+        self.read_local(self.home_of(order.cart.name.borrowed()), is_ready) == Some(true)
     }
 
     /// Sends a cart's one command. Pass the reply to [`Gateway::place_cart`].
@@ -80,23 +84,25 @@ pub(super) fn read_ready(order: &mut CartOrder, reply: Reply) -> WholeResult {
     Ok(read_reply(order, reply, false)?.filter(|(outcome, _)| !is_provisional(order, outcome)))
 }
 
+/// Reads the reply to a cart's one command. Returns `None` if the cart must take the steps instead.
 fn read_reply(order: &mut CartOrder, reply: Reply, has_no_steps: bool) -> WholeResult {
     let origins = StepOrigins::Whole(Origin::of(&reply));
-    if let Outcome::Answered(answer) = reply.outcome {
-        if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {
-            order.prefer(*line, item);
+    let Outcome::Answered(answer) = reply.outcome else {
+        // A new leader may not have heard of the upgrade yet.
+        let may_be_too_new = matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported);
+        if has_no_steps || !may_be_too_new {
+            FailedReply::check(reply)?;
         }
-        if !order.cart.options.paid
-            && answer.has_plain_lines()
-            && let Answer::Hold { hold: cart, .. } = answer
-        {
-            return Ok(Some((CartOutcome::Gathered { cart, lines: Vec::new() }, origins)));
-        }
-        return Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)));
+        return Ok(None);
+    };
+    if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {
+        order.prefer(*line, item);
     }
-    // A new leader may not have heard of the upgrade yet.
-    if has_no_steps || !matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported) {
-        FailedReply::check(reply)?;
+    if !order.cart.options.paid
+        && answer.has_plain_lines()
+        && let Answer::Hold { hold: cart, .. } = answer
+    {
+        return Ok(Some((CartOutcome::Gathered { cart, lines: Vec::new() }, origins)));
     }
-    Ok(None)
+    Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)))
 }
