@@ -2,6 +2,10 @@
 //!
 //! Only the leader of a bucket waits for stock. A node that forwards a request passes the leader's
 //! reply on unchanged.
+//!
+//! A bucket is *dry* if it lacks units that other buckets of its item may lend. A reply is
+//! *misrouted* if it may come from the wrong shard, and *referred* if the statement cannot be
+//! decided without what a dormant bucket of the item knows (`referrals.rs`).
 
 use std::sync::{Arc, OnceLock};
 
@@ -89,24 +93,28 @@ impl Service {
     }
 
     /// Answers one request by its deadline.
+    ///
+    /// The steps go from the cheapest to the most costly, and the first final reply is returned:
+    ///
+    /// 1. Add what this node knows from the dormant buckets of a collapsed item.
+    /// 2. Answer from this node's memory. Most requests for a sold-out item end here, without
+    ///    leaving this thread.
+    /// 3. Find the shard, after learning the layouts that this node lacks.
+    /// 4. Answer a local read from this node's replica and its history.
+    /// 5. Ask the shard's leader, on this node or another.
     #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, request: Request) -> Reply {
         let Request { mut statement, deadline, consistency, mut hop } = request;
         let router = &self.router;
+
         if router.directory.has_collapsed() && self.refer_locally(&mut statement) {
             // A redirect would lose the referral, and the next node might send the caller back.
             hop = Hop::Forward;
         }
-        // Most requests for a sold-out item end here, without leaving this thread.
+
         if let Some(shard) = router.shard_for(&statement)
-            && let Some(handle) = router.shard(shard)
-            && let Some(mut reply) = handle.answer_from_memory(&statement, consistency)
-            && !is_misrouted(&reply)
-            && !reply.may_be_filed()
+            && let Some(reply) = self.answer_at_once(shard, &statement, consistency)
         {
-            if !planted(Fault::LocalRefusalIsFree) {
-                handle.count_refusal(&statement, &mut reply);
-            }
             let addressed = Addressed { shard, statement, consistency };
             let reply = self.exchange.wait_if_dry(&addressed, reply, deadline).await;
             if !is_referred(&reply) {
@@ -114,23 +122,54 @@ impl Service {
             }
             statement = addressed.statement;
         }
+
         let failures = router.learn_missing([&statement], deadline).await;
-        let Some(shard) = router.shard_for(&statement).filter(|_| !failures.blocks(&statement))
-        else {
-            return router.unroutable(&statement, &failures);
+        let shard = match router.shard_for(&statement) {
+            Some(shard) if !failures.blocks(&statement) => shard,
+            Some(_) | None => return router.unroutable(&statement, &failures),
         };
         let addressed = Addressed { shard, statement, consistency };
+
         if consistency == Consistency::Local
-            && let Some(reply) = router.answer_from_memory(&addressed)
-            && let reply = router.with_history(&addressed, reply, deadline).await
-            && !is_referred(&reply)
+            && let Some(reply) = self.answer_local_read(&addressed, deadline).await
         {
             return reply;
         }
+
         let mut replies = self.answer_shard(shard, vec![addressed], deadline, hop).await;
         let reply = replies.pop().unwrap_or_else(Reply::unknown);
         router.learn_from(&reply.outcome);
         reply
+    }
+
+    /// Answers from the memory of this node's replica, and counts a refusal against the buyer's
+    /// rate. Returns `None` if another shard or the history may know better.
+    #[inline]
+    fn answer_at_once(
+        &self,
+        shard: ShardId,
+        statement: &Statement,
+        consistency: Consistency,
+    ) -> Option<Reply> {
+        let handle = self.router.shard(shard)?;
+        let mut reply = handle.answer_from_memory(statement, consistency)?;
+        if is_misrouted(&reply) || reply.may_be_filed() {
+            return None;
+        }
+        if !planted(Fault::LocalRefusalIsFree) {
+            handle.count_refusal(statement, &mut reply);
+        }
+        Some(reply)
+    }
+
+    /// Answers from this node's replica and its history. Returns `None` for a referred reply.
+    async fn answer_local_read(&self, addressed: &Addressed, deadline: Instant) -> Option<Reply> {
+        let reply = self.router.answer_from_memory(addressed)?;
+        let reply = self.router.with_history(addressed, reply, deadline).await;
+        if is_referred(&reply) {
+            return None;
+        }
+        Some(reply)
     }
 
     /// Answers each request, in order. The deadline and hop of the first apply to all.
@@ -138,7 +177,9 @@ impl Service {
     pub async fn serve_all(self: Arc<Self>, mut requests: Vec<Request>) -> Vec<Reply> {
         let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
         if self.router.directory.has_collapsed() {
-            requests.iter_mut().for_each(|it| _ = self.refer_locally(&mut it.statement));
+            for request in &mut requests {
+                self.refer_locally(&mut request.statement);
+            }
         }
         let (mut groups, mut replies) = self.router.group(requests, deadline).await;
         // If one shard gets all requests, its replies are already in order.
@@ -150,7 +191,9 @@ impl Service {
         }
         let mut misrouted = Vec::new();
         for (positions, routed) in self.attempt_all(groups, deadline, hop).await {
-            misrouted.extend(routed.misrouted.into_iter().map(|(at, one)| (positions[at], one)));
+            for (at, statement) in routed.misrouted {
+                misrouted.push((positions[at], statement));
+            }
             replies.put_all(positions, routed.replies);
         }
         for (at, reply) in self.reroute(misrouted, deadline, hop).await {
@@ -169,15 +212,8 @@ impl Service {
         let Some(handle) = self.router.shard(shard) else {
             return vec![no_such_shard(); statements.len()];
         };
-        // The sender of a conditional deletion has checked that the cluster writes its version.
-        // This node may lag, and under the older rules a successor would reuse the revision.
         for (statement, _) in &statements {
-            if let Statement::Command(PackedCommand::Other(command)) = statement
-                && matches!(**command, Command::DeleteAtRevision(_))
-                && !planted(Fault::UpgradeMissed)
-            {
-                handle.write_as(command.since());
-            }
+            adopt_version_of_deletion(handle, statement);
         }
         let address = |(statement, consistency)| Addressed { shard, statement, consistency };
         let statements: Vec<_> = statements.into_iter().map(address).collect();
@@ -256,5 +292,16 @@ impl Service {
             replies.extend(positions.into_iter().zip(routed.replies));
         }
         replies
+    }
+}
+
+/// Lets a shard write the version of a forwarded conditional deletion. Its sender has checked that
+/// the cluster writes that version. This node may lag, and under the older rules a successor of the
+/// item would reuse the revision.
+#[inline]
+fn adopt_version_of_deletion(handle: &ShardHandle, statement: &Statement) {
+    let Statement::Command(PackedCommand::Other(command)) = statement else { return };
+    if matches!(**command, Command::DeleteAtRevision(_)) && !planted(Fault::UpgradeMissed) {
+        handle.write_as(command.since());
     }
 }

@@ -50,7 +50,8 @@ impl LeaderLimits {
     #[inline]
     pub(super) fn throttle_buyer(
         &self,
-        (command, owner): (&PackedCommand, Option<&str>),
+        command: &PackedCommand,
+        owner: Option<&str>,
         fence: &Fence,
         counts: impl FnOnce() -> Option<AttemptedItems>,
     ) -> Option<Reply> {
