@@ -8,12 +8,14 @@
 //! shard reads the next version, and passes the roster revision that it used. The upgrade raises
 //! that revision, so a concurrent join is checked again.
 //!
+//! This table lists the additions to the formats. `entry/rules.rs` lists the changed rules.
+//!
 //! | version | additions |
 //! |---|---|
 //! | 1 | the initial format |
 //! | 2 | `SetSchema` and its page; invitations for one region; manual transfers |
 //! | 3 | packed rows of placements in entries |
-//! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
+//! | 4 | budgets in entries (`entry/budget.rs`); `buyer_required`; deletion at a revision |
 //! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
 //! | 6 | tagged values; shipments, counts, replacements, bundles, seats on request |
 //! | 7 | lasting keys of returns, returns after shipment, successors, paid sales, movements |
