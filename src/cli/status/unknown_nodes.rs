@@ -139,10 +139,15 @@ pub(super) fn partition(
     (ours.collect(), unknown)
 }
 
-/// Returns the command that makes the empty node at `at` the successor of a member.
+/// Returns the command that replaces a member, with the empty node at `machine` if there is one.
+fn replace_command(cluster: &NodeView, node: u64, machine: Option<&str>) -> String {
+    let machine = machine.map(|at| format!(" --machine http://{at}")).unwrap_or_default();
+    format!("holdfast node replace {node}{machine} --url http://{}", cluster.http_addr)
+}
+
+/// Returns the advice that makes the empty node at `at` the successor of a member.
 fn replacement_advice(cluster: &NodeView, node: u64, at: &str) -> String {
-    let own = &cluster.http_addr;
-    let command = format!("holdfast node replace {node} --machine http://{at} --url http://{own}");
+    let command = replace_command(cluster, node, Some(at));
     if cluster.unavailable_shards().is_empty() {
         return command;
     }
@@ -153,7 +158,6 @@ fn replacement_advice(cluster: &NodeView, node: u64, at: &str) -> String {
 pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
     let own = cluster.http_addr.as_str();
     let id = cluster.cluster_id.as_deref().unwrap_or_default();
-    let replace = |node: u64| format!("holdfast node replace {node} --url http://{own}");
     let mut found = Vec::new();
     let is_wiped = |unknown_node: &&UnknownNode| {
         unknown_node.cluster_id.is_none() && unknown_node.in_place_of.is_some()
@@ -201,7 +205,10 @@ pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
             unknown.iter().map(|unknown_node| unknown_node.http_addr.as_str()).collect();
         let first = addresses.first().copied().unwrap_or_default();
         let lost = unknown.iter().filter_map(|unknown_node| unknown_node.in_place_of);
-        let advice = |node| format!(". Only if you keep the one at {own}: {}", replace(node));
+        let advice = |node| {
+            let command = replace_command(cluster, node, None);
+            format!(". Only if you keep the one at {own}: {command}")
+        };
         let lost: String = lost.map(advice).collect();
         let alert = warning(
             &format!(
