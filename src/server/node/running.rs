@@ -1,8 +1,8 @@
 //! The components of a running node, and its control over elections and shutdown.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
@@ -10,6 +10,7 @@ use holdfast_ledger::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
+use super::controller::NodeController;
 use super::health::clocks::Clocks;
 use super::health::witness::Witness;
 use crate::backup::BackupSource;
@@ -69,6 +70,21 @@ pub(crate) async fn run_on<T: Send + 'static>(
         done.send(work.await).ok();
     }));
     outcome.await.map_err(|_| std::io::Error::other("the shard's thread has stopped"))
+}
+
+/// Calls `visit` once in each `interval` while the node runs, and ends when the node is dropped.
+/// It holds no reference between two calls, so it does not delay a shutdown.
+pub(crate) async fn visit_while_running(
+    controller: Weak<NodeController>,
+    interval: Duration,
+    mut visit: impl FnMut(&RunningNode),
+) {
+    while let Some(running) = controller.upgrade().map(|controller| controller.running()) {
+        if let Some(running) = running {
+            visit(&running);
+        }
+        runtime::tick(interval).await;
+    }
 }
 
 /// Reads a member's record from its wire form.

@@ -9,8 +9,8 @@ use crate::config::NodeConfig;
 use crate::http::{Connections, SURPLUS_MAX};
 use crate::node::NodeError;
 use crate::node::controller::NodeController;
+use crate::node::running::{RunningNode, visit_while_running};
 use crate::peer::PeerLimits;
-use crate::runtime;
 
 /// Below this limit even a small node cannot keep its files apart from its clients.
 const LIMIT_MIN: usize = 192;
@@ -91,21 +91,21 @@ impl DescriptorBudget {
         controller: Weak<NodeController>,
         connections: Connections,
     ) {
-        while let Some(running) = controller.upgrade().map(|controller| controller.running()) {
-            if let Some(running) = running {
-                let before = (self.shards, self.peers);
-                self.shards = running.shards.len();
-                self.peers =
-                    running.service.router.members().len().saturating_sub(1).max(PEERS_MIN);
-                self.segments = running.log.health().segments;
-                let first = running.shards.first();
-                self.webhooks = first.map_or(0, |it| it.replica.read().ledger.webhooks().count());
-                connections.set_ceiling(self.clients());
-                if before != (self.shards, self.peers) {
-                    self.warn_if_short();
-                }
-            }
-            runtime::tick(REVIEW_EVERY).await;
+        let review = |running: &RunningNode| self.review(running, &connections);
+        visit_while_running(controller, REVIEW_EVERY, review).await;
+    }
+
+    /// Updates the counts from the running node, and the ceiling from the counts.
+    fn review(&mut self, running: &RunningNode, connections: &Connections) {
+        let before = (self.shards, self.peers);
+        self.shards = running.shards.len();
+        self.peers = running.service.router.members().len().saturating_sub(1).max(PEERS_MIN);
+        self.segments = running.log.health().segments;
+        let first = running.shards.first();
+        self.webhooks = first.map_or(0, |it| it.replica.read().ledger.webhooks().count());
+        connections.set_ceiling(self.clients());
+        if before != (self.shards, self.peers) {
+            self.warn_if_short();
         }
     }
 
