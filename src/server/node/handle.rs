@@ -12,6 +12,7 @@ use holdfast_ledger::{
     CommitPoint, HomeRule, Homes, Ledger, LogIndex, NodeId, SchemaVersion, ShardId, UnixMs,
 };
 
+use super::cluster::error::BootstrapError;
 use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::{SpaceLimits, free_bytes_min};
 use super::health::full_memory::current_shortage;
@@ -58,21 +59,22 @@ impl NodeHandle {
     }
 
     /// Runs a phase change in its own task, so that a disconnecting client cannot cancel it
-    /// halfway.
+    /// halfway. The error becomes the message that [`NodeApi`] returns.
     fn run_to_completion<T, F>(
         &self,
         change: impl FnOnce(Arc<NodeController>) -> F,
     ) -> BoxFuture<'static, Result<T, String>>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, String>> + Send + 'static,
+        F: Future<Output = Result<T, BootstrapError>> + Send + 'static,
     {
         let work = change(Arc::clone(&self.0));
         let main_thread = Arc::clone(&self.0.main_thread);
         Box::pin(async move {
-            run_on(&main_thread, work)
-                .await
-                .map_err(|error| format!("the node is stopping: {error}"))?
+            match run_on(&main_thread, work).await {
+                Ok(result) => result.map_err(|error| error.to_string()),
+                Err(error) => Err(format!("the node is stopping: {error}")),
+            }
         })
     }
 }

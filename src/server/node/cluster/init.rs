@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::HomeRule;
 
+use super::error::{BootstrapError, NodeOfCluster};
 use super::join;
 use crate::node::controller::{NodeController, NodePhase};
 use crate::node::files::adoption;
@@ -14,12 +15,15 @@ use crate::storage::{Identity, NodeLog};
 
 impl NodeController {
     /// Accepts an identity. Repeating the same offer is not an error.
-    pub(crate) async fn adopt(&self, offer: Adopt, rule: HomeRule) -> Result<Adopted, String> {
+    pub(crate) async fn adopt(
+        &self,
+        offer: Adopt,
+        rule: HomeRule,
+    ) -> Result<Adopted, BootstrapError> {
         let _one = self.changing.lock().await;
-        let cluster_id = uuid_bytes(&offer.cluster_id)
-            .ok_or("cluster_id must be 32 lower-case hexadecimal digits")?;
+        let cluster_id = uuid_bytes(&offer.cluster_id).ok_or(BootstrapError::InvalidClusterId)?;
         if offer.node.0 == 0 {
-            return Err("node ids begin at 1".to_owned());
+            return Err(BootstrapError::NodeIdZero);
         }
         if let Some(identity) = self.identity()? {
             let same = identity.cluster_id == cluster_id
@@ -29,15 +33,11 @@ impl NodeController {
             if same {
                 return Ok(self.adopted(&identity));
             }
-            let node = identity.node;
-            let cluster = uuid_hex(&identity.cluster_id);
-            return Err(format!("this node is node {node} of cluster {cluster} already"));
+            let own = NodeOfCluster { node: identity.node, cluster_id: identity.cluster_id };
+            return Err(BootstrapError::AlreadyAdopted { own });
         }
         if join::is_in_progress(self.disk(), self.dir()) {
-            let message = "this machine was started with --join: the cluster that it joins \
-                           assigns its identity. To make it a node of a new cluster, stop it, \
-                           empty its data directory, and start it without --join";
-            return Err(message.to_owned());
+            return Err(BootstrapError::JoinInProgress);
         }
         self.create_identity(cluster_id, (offer, rule), (self.parts.random)())
     }
@@ -47,9 +47,9 @@ impl NodeController {
         cluster_id: [u8; 16],
         (offer, rule): (Adopt, HomeRule),
         log_uuid: [u8; 16],
-    ) -> Result<Adopted, String> {
+    ) -> Result<Adopted, BootstrapError> {
         if !limits::supported_schemas(&self.config).has(rule.since()) {
-            return Err("`node.schema_max` is too low for --shop: remove that key".to_owned());
+            return Err(BootstrapError::SchemaTooLow);
         }
         let disk = Arc::clone(&self.parts.disk);
         let dir = self.dir();
@@ -62,14 +62,13 @@ impl NodeController {
             created_at: self.parts.clock.now(),
             rule,
         };
-        let kept = |error: std::io::Error| format!("the identity cannot be stored: {error}");
-        adoption::begin(disk.as_ref(), dir).map_err(kept)?;
+        adoption::begin(disk.as_ref(), dir).map_err(BootstrapError::AdoptionNotRecorded)?;
         // The log comes first, so that an identity never names a missing log.
         let options = limits::log_options(&self.config);
         let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
-            .map_err(|error| error.to_string())?;
-        identity.create(disk.as_ref(), dir).map_err(|error| error.to_string())?;
-        adoption::end(disk.as_ref(), dir).map_err(kept)?;
+            .map_err(BootstrapError::LogNotCreated)?;
+        identity.create(disk.as_ref(), dir).map_err(BootstrapError::IdentityNotCreated)?;
+        adoption::end(disk.as_ref(), dir).map_err(BootstrapError::AdoptionNotRecorded)?;
         let adopted = self.adopted(&identity);
         self.homes.get_or_init(|| identity.homes());
         *self.phase.lock() = NodePhase::Adopted { identity, log: Some(log), is_new: true };
@@ -89,38 +88,38 @@ impl NodeController {
     pub(crate) async fn initialize(
         self: &Arc<NodeController>,
         mut members: Vec<MemberSpec>,
-    ) -> Result<(), String> {
+    ) -> Result<(), BootstrapError> {
         let _one = self.changing.lock().await;
         members.sort();
         members.dedup_by_key(|member| member.node);
-        let identity = self.identity()?.ok_or("this node was not adopted: ask /admin/v1/adopt")?;
+        let identity = self.identity()?.ok_or(BootstrapError::NotAdopted)?;
         let own = uuid_hex(&identity.log_uuid);
         if !members.iter().any(|member| member.node == identity.node && member.log_uuid == own) {
-            return Err(format!("node {} with log {own} is not among the members", identity.node));
+            return Err(BootstrapError::NotAmongMembers { node: identity.node, log_uuid: own });
         }
         if let Some(wrong) = members.iter().find(|one| uuid_bytes(&one.log_uuid).is_none()) {
-            return Err(format!("node {}: log_uuid must be 32 hexadecimal digits", wrong.node));
+            return Err(BootstrapError::InvalidLogUuid { node: wrong.node });
         }
+        let not_founded = |message| BootstrapError::ShardNotFounded { message };
         if let Some(running) = self.running() {
             return if running.service.router.members() == members {
-                running.found(&members).await
+                running.found(&members).await.map_err(not_founded)
             } else {
-                Err("this node runs with other members".to_owned())
+                Err(BootstrapError::OtherMembers)
             };
         }
-        self.save_members(&members)
-            .map_err(|error| format!("the members cannot be stored: {error}"))?;
-        let running = self.start(members.clone()).await.map_err(|error| error.to_string())?;
-        running.found(&members).await
+        self.save_members(&members).map_err(BootstrapError::MembersNotStored)?;
+        let running = self.start(members.clone()).await.map_err(BootstrapError::NotStarted)?;
+        running.found(&members).await.map_err(not_founded)
     }
 
     /// Returns the node's identity, or `None` if it is empty. Fails if the node has stopped.
-    pub(super) fn identity(&self) -> Result<Option<Identity>, String> {
+    pub(super) fn identity(&self) -> Result<Option<Identity>, BootstrapError> {
         match &*self.phase.lock() {
             NodePhase::Empty => Ok(None),
             NodePhase::Adopted { identity, .. } => Ok(Some(identity.clone())),
             NodePhase::Running(running) => Ok(Some(running.identity.clone())),
-            NodePhase::Stopped(end) => Err(format!("this node takes no part: {}", end.why)),
+            NodePhase::Stopped(end) => Err(BootstrapError::Stopped { why: end.why.clone() }),
         }
     }
 }

@@ -15,6 +15,7 @@ use holdfast_ledger::{HomeRule, NodeId, Settings};
 use http::Method;
 use serde_json::json;
 
+use super::error::{BootstrapError, NodeOfCluster};
 use crate::node::controller::{NodeController, NodePhase};
 use crate::node::running::run_on;
 use crate::node::{files, limits};
@@ -61,9 +62,9 @@ struct JoinResponse {
 }
 
 impl JoinResponse {
-    fn adopt(&self) -> Result<Adopt, String> {
+    fn adopt(&self) -> Result<Adopt, BootstrapError> {
         let settings = &self.settings;
-        let tag_key = uuid_bytes(&settings.tag_key).ok_or("the join response has no tag key")?;
+        let tag_key = uuid_bytes(&settings.tag_key).ok_or(BootstrapError::NoTagKey)?;
         Ok(Adopt {
             cluster_id: self.cluster_id.clone(),
             node: NodeId(self.node),
@@ -115,7 +116,9 @@ impl NodeController {
         token: &'a str,
         credentials: Credentials,
     ) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(self.join_cluster(urls, token, credentials))
+        Box::pin(async move {
+            self.join_cluster(urls, token, credentials).await.map_err(|error| error.to_string())
+        })
     }
 
     async fn join_cluster(
@@ -123,14 +126,14 @@ impl NodeController {
         urls: &[String],
         token: &str,
         credentials: Credentials,
-    ) -> Result<(), String> {
-        let Some(claim) = self.claim(token)? else {
+    ) -> Result<(), BootstrapError> {
+        let Some(claim) = self.join_request(token)? else {
             crate::info!("this node already has a cluster: --join does nothing");
             return Ok(());
         };
         let config = ClientConfig { operation_within: ATTEMPT_TIMEOUT, ..ClientConfig::new(urls) };
-        let client =
-            Client::with_credentials(config, credentials).map_err(|error| error.to_string())?;
+        let client = Client::with_credentials(config, credentials)
+            .map_err(BootstrapError::ClientNotCreated)?;
         let admitted = loop {
             let key = client.fresh_key();
             let path = "/admin/v1/join";
@@ -138,8 +141,7 @@ impl NodeController {
             match sent.await {
                 Ok(answer) => break answer.body,
                 Err(CallError::Refused(problem)) if problem.status < 500 => {
-                    let why = problem.detail;
-                    return Err(format!("the cluster did not let this node in: {why}"));
+                    return Err(BootstrapError::JoinRefused { detail: problem.detail });
                 }
                 Err(error) => {
                     crate::warn!(%error, "the join request failed; retrying");
@@ -147,8 +149,8 @@ impl NodeController {
                 }
             }
         };
-        let joined = run_on(&self.main_thread, Arc::clone(self).enter(admitted));
-        joined.await.map_err(|error| error.to_string())?
+        let joined = run_on(&self.main_thread, Arc::clone(self).start_as_admitted(admitted));
+        joined.await.map_err(BootstrapError::MainThreadStopped)?
     }
 
     /// Returns the body for `POST /admin/v1/join`, or `None` if the node already has a cluster.
@@ -157,6 +159,14 @@ impl NodeController {
     ///
     /// A message if the `joining` file cannot be read or written.
     pub fn claim(&self, token: &str) -> Result<Option<serde_json::Value>, String> {
+        self.join_request(token).map_err(|error| error.to_string())
+    }
+
+    /// As [`NodeController::claim`], with a typed error.
+    pub(super) fn join_request(
+        &self,
+        token: &str,
+    ) -> Result<Option<serde_json::Value>, BootstrapError> {
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(None) };
         Ok(Some(json!({
             "token": token,
@@ -174,38 +184,45 @@ impl NodeController {
     ///
     /// A message if the response is invalid or the node fails to start.
     pub async fn enter(self: Arc<NodeController>, answer: serde_json::Value) -> Result<(), String> {
-        let admitted: JoinResponse = serde_json::from_value(answer)
-            .map_err(|error| format!("invalid join response: {error}"))?;
+        self.start_as_admitted(answer).await.map_err(|error| error.to_string())
+    }
+
+    /// As [`NodeController::enter`], with a typed error.
+    pub(super) async fn start_as_admitted(
+        self: Arc<NodeController>,
+        answer: serde_json::Value,
+    ) -> Result<(), BootstrapError> {
+        let admitted: JoinResponse =
+            serde_json::from_value(answer).map_err(BootstrapError::InvalidJoinResponse)?;
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(()) };
         let offer = admitted.adopt()?;
         let members = admitted.members();
         let node = offer.node;
         let _one = self.changing.lock().await;
-        let cluster_id =
-            uuid_bytes(&offer.cluster_id).ok_or("the join response has no cluster id")?;
+        let cluster_id = uuid_bytes(&offer.cluster_id).ok_or(BootstrapError::NoClusterId)?;
         let adopted = match &*self.phase.lock() {
-            NodePhase::Adopted { identity, .. } => Some((identity.node, identity.cluster_id)),
+            NodePhase::Adopted { identity, .. } => {
+                Some(NodeOfCluster { node: identity.node, cluster_id: identity.cluster_id })
+            }
             NodePhase::Empty | NodePhase::Running(_) | NodePhase::Stopped(_) => None,
         };
         match adopted {
             None => drop(self.create_identity(cluster_id, (offer, admitted.homes), log_uuid)?),
-            Some(own) => check_admission(own, (offer.node, cluster_id))?,
+            Some(own) => check_admission(own, NodeOfCluster { node, cluster_id })?,
         }
-        self.reset_access(admitted.access)
-            .map_err(|error| format!("the access mode cannot be stored: {error}"))?;
-        self.save_members(&members)
-            .map_err(|error| format!("the members cannot be stored: {error}"))?;
-        self.start(members).await.map_err(|error| error.to_string())?;
+        self.reset_access(admitted.access).map_err(BootstrapError::AccessNotStored)?;
+        self.save_members(&members).map_err(BootstrapError::MembersNotStored)?;
+        self.start(members).await.map_err(BootstrapError::NotStarted)?;
         crate::info!(%node, "this node has joined the cluster: the shard leaders will add it");
         Ok(())
     }
 
     /// Returns the log uuid to join with, or `None` if the node is or was a member of a cluster.
-    pub(super) fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
+    pub(super) fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, BootstrapError> {
         match &*self.phase.lock() {
             NodePhase::Empty => {
                 let uuid = pending_log_uuid(self.disk(), self.dir(), &*self.parts.random);
-                uuid.map(Some).map_err(|error| format!("cannot record the join: {error}"))
+                uuid.map(Some).map_err(BootstrapError::JoinNotRecorded)
             }
             NodePhase::Adopted { identity, .. } => Ok(Some(identity.log_uuid)),
             NodePhase::Running(_) | NodePhase::Stopped(_) => Ok(None),
@@ -214,19 +231,11 @@ impl NodeController {
 }
 
 /// Checks that an admission matches the identity that the machine already has.
-fn check_admission(own: (NodeId, [u8; 16]), admitted: (NodeId, [u8; 16])) -> Result<(), String> {
-    if own == admitted {
-        return Ok(());
+fn check_admission(own: NodeOfCluster, admitted: NodeOfCluster) -> Result<(), BootstrapError> {
+    if own != admitted {
+        return Err(BootstrapError::AdmittedAsAnother { own, admitted });
     }
-    let describe = |(node, cluster): (NodeId, [u8; 16])| {
-        format!("node {node} of cluster {}", uuid_hex(&cluster))
-    };
-    Err(format!(
-        "this machine has the identity of {} but was admitted as {}: empty its data directory, \
-         and start it again with a new token",
-        describe(own),
-        describe(admitted)
-    ))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -237,10 +246,12 @@ mod tests {
     /// Otherwise the machine would join under one identity and run under another.
     #[test]
     fn a_machine_that_is_admitted_as_another_node_does_not_enter() {
-        let (mine, other) = ([1; 16], [2; 16]);
-        assert_eq!(check_admission((NodeId(4), mine), (NodeId(4), mine)), Ok(()));
-        for admitted in [(NodeId(5), mine), (NodeId(4), other)] {
-            let why = check_admission((NodeId(4), mine), admitted).expect_err("not the same");
+        let own = NodeOfCluster { node: NodeId(4), cluster_id: [1; 16] };
+        check_admission(own, own).expect("the same");
+        let other_node = NodeOfCluster { node: NodeId(5), ..own };
+        let other_cluster = NodeOfCluster { cluster_id: [2; 16], ..own };
+        for admitted in [other_node, other_cluster] {
+            let why = check_admission(own, admitted).expect_err("not the same").to_string();
             assert!(why.contains("empty its data directory"), "{why}");
         }
     }
