@@ -162,8 +162,7 @@ impl Coordinator {
         };
         self.advance_roster(deadline).await?;
         for _ in 0..ATTEMPTS_MAX {
-            let (roster, now) =
-                self.read_roster(deadline).await.map_err(ClusterChangeError::Unavailable)?;
+            let (roster, now) = self.read_roster(deadline).await?;
             let token = (operation, token_fingerprint(&self.tag_key(), operation, &token));
             // An interrupted founding leaves an early version, whose builds do not know the rule.
             let active =

@@ -87,13 +87,17 @@ impl Coordinator {
     ///
     /// # Errors
     ///
-    /// Fails if shard 0 has no leader.
-    pub(crate) async fn read_roster(&self, deadline: Instant) -> Result<(Roster, UnixMs), String> {
+    /// [`ClusterChangeError::Unavailable`] if shard 0 has no leader.
+    pub(crate) async fn read_roster(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Roster, UnixMs), ClusterChangeError> {
         let statement = Statement::query(Query::Roster, Some(ROSTER_SHARD));
         let outcome = self.router.send_to_shard(ROSTER_SHARD, statement, deadline).await.outcome;
         let Outcome::Found(Found::Roster { roster, now }) = outcome else {
             let cause = describe(&outcome);
-            return Err(format!("the roster cannot be read now ({cause}): try again"));
+            let message = format!("the roster cannot be read now ({cause}): try again");
+            return Err(ClusterChangeError::Unavailable(message));
         };
         let is_new = roster.revision == 0;
         Ok((if is_new { first_roster(&self.router.members(), now) } else { *roster }, now))

@@ -186,8 +186,9 @@ impl Coordinator {
             let message = "the action started but did not finish in time".to_owned();
             return Err(ClusterChangeError::Unknown(message));
         };
-        let MemberResponse::Done(result) = response.map_err(ClusterChangeError::Unavailable)?
-        else {
+        let response =
+            response.map_err(|error| ClusterChangeError::Unavailable(error.to_string()))?;
+        let MemberResponse::Done(result) = response else {
             return Err(ClusterChangeError::Unknown(
                 "the node sent an unexpected response".to_owned(),
             ));

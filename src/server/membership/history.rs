@@ -26,13 +26,43 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const HOLDINGS_TIMEOUT: Duration = Duration::from_secs(3);
 const RESTART_GRACE: Duration = Duration::from_secs(300);
 
+/// The reason why an operation waits for history. Its message is the operation's note.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("history of shard {shard}: {lack}; see `holdfast history`")]
+pub(super) struct HistoryObstacle {
+    shard: ShardId,
+    lack: VolumeLack,
+}
+
+/// A shortfall in the copies or the indexes of one shard's volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+enum VolumeLack {
+    #[error("node {node} has not listed its volumes")]
+    NoListing { node: NodeId },
+    #[error("node {node} has stored {stored} and indexed {indexed} of {all} volumes")]
+    LearnerBehind { node: NodeId, stored: usize, indexed: usize, all: usize },
+    #[error(
+        "node {node} has the last index of the lost volume {number}, which new orders need. Keep \
+         the node running, and restore the volume or give it up"
+    )]
+    LeaverHasLastIndex { node: NodeId, number: u32 },
+    #[error(
+        "node {node} may have the last index of the lost volume {number}, and does not answer. \
+         Start it: it is removed after {} s",
+        RESTART_GRACE.as_secs()
+    )]
+    StoppedLeaverMayHaveLastIndex { node: NodeId, number: u32 },
+    #[error("a majority of the other voters has {safe} of {all} volumes")]
+    TooFewCopies { safe: usize, all: usize },
+}
+
 /// The wait of one operation. A new leader begins it again.
 #[derive(Debug, Default)]
 pub(super) struct HistoryWait {
     operation: u64,
     /// Each shard's next volume at the first check. The goal does not move while filing goes on.
     goals: BTreeMap<ShardId, u32>,
-    last_check: Option<(Instant, Option<String>)>,
+    last_check: Option<(Instant, Option<HistoryObstacle>)>,
     /// The last time at which the leaver is known, or assumed, to have run.
     leaver_seen_at: Option<Instant>,
 }
@@ -44,7 +74,7 @@ impl HistoryWait {
         router: &Router,
         (id, operation): (u64, &NodeOperation),
         view: &ClusterView,
-    ) -> Option<String> {
+    ) -> Option<HistoryObstacle> {
         let need = VolumeNeed::of(operation, view)?;
         if self.operation != id {
             // An earlier leader that has waited at this step may have seen the leaver.
@@ -55,7 +85,7 @@ impl HistoryWait {
             let found = Box::pin(self.check(router, &need, view)).await;
             self.last_check = Some((runtime::now(), found));
         }
-        self.last_check.as_ref()?.1.clone()
+        self.last_check.as_ref()?.1
     }
 
     async fn check(
@@ -63,7 +93,7 @@ impl HistoryWait {
         router: &Router,
         need: &VolumeNeed,
         view: &ClusterView,
-    ) -> Option<String> {
+    ) -> Option<HistoryObstacle> {
         let running = view.roster.present().filter(|(node, _)| view.is_alive(*node));
         let running = Vec::from_iter(running.map(|(node, seat)| member_spec(node, seat)));
         if view.is_alive(need.leaver) {
@@ -77,7 +107,7 @@ impl HistoryWait {
             let deadline = runtime::now() + HOLDINGS_TIMEOUT;
             let holdings = router.holdings_of(&running, shard, deadline).await;
             if let Some(lack) = need.lack(listed, goal, &holdings, may_return) {
-                return Some(format!("history of shard {shard}: {lack}; see `holdfast history`"));
+                return Some(HistoryObstacle { shard, lack });
             }
         }
         None
@@ -111,14 +141,14 @@ impl VolumeNeed {
         goal: u32,
         running: &BTreeMap<NodeId, Option<VolumeHoldings>>,
         may_return: bool,
-    ) -> Option<String> {
+    ) -> Option<VolumeLack> {
         let exists = |name: &_| running.values().flatten().any(|it| it.stored.contains(name));
         let (volumes, lost): (Vec<_>, Vec<_>) = listed.into_iter().partition(exists);
         let all = volumes.len();
         // A node that cannot list its files may have those that the others lack.
         let matters = |node: NodeId| !lost.is_empty() || self.learner == Some(node);
         if let Some((node, _)) = running.iter().find(|(node, it)| it.is_none() && matters(**node)) {
-            return Some(format!("node {node} has not listed its volumes"));
+            return Some(VolumeLack::NoListing { node: *node });
         }
         let of = |node: &NodeId| running.get(node)?.as_ref();
         // A node makes the later volumes from its log, unless a checkpoint has passed them.
@@ -132,9 +162,7 @@ impl VolumeNeed {
             let stored = volumes.iter().filter(|name| stores(own, name)).count();
             let indexed = volumes.iter().filter(|it| it.number >= goal || covers(own, it)).count();
             if stored.min(indexed) < all {
-                return Some(format!(
-                    "node {node} has stored {stored} and indexed {indexed} of {all} volumes"
-                ));
+                return Some(VolumeLack::LearnerBehind { node, stored, indexed, all });
             }
         }
         let staying = self.staying.as_ref()?;
@@ -142,24 +170,17 @@ impl VolumeNeed {
             let has = |node| of(node).is_some_and(|it| covers(it, name));
             of(&self.leaver).map_or(may_return, |it| covers(it, name)) && !staying.iter().any(has)
         };
-        if let Some(VolumeName { number, .. }) = lost.iter().find(loses_index) {
+        if let Some(&VolumeName { number, .. }) = lost.iter().find(loses_index) {
             let node = self.leaver;
-            let seconds = RESTART_GRACE.as_secs();
             return Some(match of(&node) {
-                Some(_) => format!(
-                    "node {node} has the last index of the lost volume {number}, which new orders \
-                     need. Keep the node running, and restore the volume or give it up"
-                ),
-                None => format!(
-                    "node {node} may have the last index of the lost volume {number}, and does not \
-                     answer. Start it: it is removed after {seconds} s"
-                ),
+                Some(_) => VolumeLack::LeaverHasLastIndex { node, number },
+                None => VolumeLack::StoppedLeaverMayHaveLastIndex { node, number },
             });
         }
         let copies =
             |name: &VolumeName| staying.iter().filter_map(of).filter(|it| stores(it, name)).count();
         let safe = volumes.iter().filter(|name| copies(name) >= quorum(staying.len())).count();
-        (safe < all).then(|| format!("a majority of the other voters has {safe} of {all} volumes"))
+        (safe < all).then_some(VolumeLack::TooFewCopies { safe, all })
     }
 }
 
@@ -208,7 +229,8 @@ mod tests {
         let staying = Some([2, 3, 4].map(NodeId).into());
         let need = VolumeNeed { learner: Some(NodeId(3)), staying, leaver: NodeId(1) };
         let running = (1..).map(NodeId).zip(nodes).collect();
-        need.lack((0..3).map(name).collect(), 2, &running, false).unwrap_or_default()
+        let lack = need.lack((0..3).map(name).collect(), 2, &running, false);
+        lack.map(|it| it.to_string()).unwrap_or_default()
     }
 
     fn whole() -> VolumeHoldings {
@@ -288,7 +310,8 @@ mod tests {
             let add = operation(OperationKind::Add, OperationStep::CatchUp, 1);
             eventually("its list of files", async || {
                 let lack = HistoryWait::default().obstacle(&router, (1, &add), &view(&[1])).await;
-                lack.expect("it waits").contains("stored 1 and indexed 0 of 1").then_some(())
+                let note = lack.expect("it waits").to_string();
+                note.contains("stored 1 and indexed 0 of 1").then_some(())
             })
             .await;
         });
@@ -299,7 +322,9 @@ mod tests {
         run(async {
             let (_alone, router) = with_volume().await;
             let mut remove = operation(OperationKind::Remove, OperationStep::HandOver, 1);
-            let is_awaited = |lack: Option<String>| lack.is_some_and(|it| it.contains("Start it"));
+            let is_awaited = |lack: Option<HistoryObstacle>| {
+                lack.is_some_and(|it| it.to_string().contains("Start it"))
+            };
             let mut wait = HistoryWait::default();
             assert_eq!(wait.obstacle(&router, (1, &remove), &view(&[])).await, None);
 

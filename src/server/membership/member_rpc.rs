@@ -6,17 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::format::codec;
+use holdfast_ledger::format::codec::{self, CodecError};
 use holdfast_ledger::{LogIndex, NodeId, Roster, RosterNode, SchemaRange, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::coordinator::{Coordinator, RunningProcess};
 use super::removal::{MemberStatus, removal_message};
 use super::report::{ClusterView, NodeReport, ReplicaReport};
-use crate::peer::{Confirmation, Link};
+use crate::peer::{Confirmation, Link, PeerError};
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
-use crate::shard::ShardHandle;
+use crate::shard::leadership::HandoverCause;
+use crate::shard::{HandoverError, ShardHandle};
 
 pub(crate) const MEMBER_RPC_FRAME: u16 = 36;
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -63,22 +64,54 @@ pub(crate) enum MemberResponse {
     Acknowledged(Vec<(ShardId, LogIndex)>),
 }
 
+impl MemberResponse {
+    /// Returns the response to an action. An error travels as its message.
+    fn done(result: Result<String, impl std::error::Error>) -> MemberResponse {
+        MemberResponse::Done(result.map_err(|error| error.to_string()))
+    }
+}
+
+/// A request to a member has no usable response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MemberCallError {
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error("an unexpected answer")]
+    UnexpectedResponse,
+}
+
+/// This node has failed to hand a shard over, or to make its checkpoint.
+#[derive(Debug, thiserror::Error)]
+enum ShardActionError {
+    #[error("there is no such shard")]
+    UnknownShard,
+    #[error("this node no longer leads shard {shard}: try again")]
+    NotLeader { shard: ShardId },
+    #[error(transparent)]
+    Handover(#[from] HandoverError),
+    #[error(transparent)]
+    Checkpoint(std::io::Error),
+}
+
 impl Coordinator {
     pub(crate) async fn handle(&self, request: MemberRequest) -> MemberResponse {
         match request {
             MemberRequest::Report => MemberResponse::Report(self.report()),
             MemberRequest::HandOver { shard, to } => {
-                MemberResponse::Done(self.hand_over_here(shard, to).await)
+                MemberResponse::done(self.hand_over_here(shard, to).await)
             }
             MemberRequest::Checkpoint { shard } => {
-                MemberResponse::Done(self.checkpoint_here(shard).await)
+                MemberResponse::done(self.checkpoint_here(shard).await)
             }
             MemberRequest::Dismiss { why } => {
                 self.dismissed.send_replace(Some(why));
                 MemberResponse::Done(Ok("told".to_owned()))
             }
             MemberRequest::Moved(member) => {
-                MemberResponse::Done(self.update_addresses(member).await)
+                let updated = self.update_addresses(member).await;
+                MemberResponse::done(updated.map(|()| "moved".to_owned()))
             }
             MemberRequest::Status => MemberResponse::Status(MemberStatus::Member),
             MemberRequest::Schema => MemberResponse::Schema(self.supported_schemas()),
@@ -104,18 +137,22 @@ impl Coordinator {
         }
     }
 
-    async fn hand_over_here(&self, shard: ShardId, to: Option<NodeId>) -> Result<String, String> {
-        let handle = self.router.shard(shard).ok_or("there is no such shard")?;
+    async fn hand_over_here(
+        &self,
+        shard: ShardId,
+        to: Option<NodeId>,
+    ) -> Result<String, ShardActionError> {
+        let handle = self.router.shard(shard).ok_or(ShardActionError::UnknownShard)?;
         if handle.fence.leadership().is_none() {
-            return Err(format!("this node no longer leads shard {shard}: try again"));
+            return Err(ShardActionError::NotLeader { shard });
         }
-        handle.hand_over(self.router.own(), to).await?;
+        handle.hand_over_for(HandoverCause::Requested, self.router.own(), to).await?;
         Ok(format!("node {} handed shard {shard} over", self.router.own()))
     }
 
-    async fn checkpoint_here(&self, shard: ShardId) -> Result<String, String> {
-        let handle = self.router.shard(shard).ok_or("there is no such shard")?;
-        let made = handle.group.checkpoint().await.map_err(|error| error.to_string())?;
+    async fn checkpoint_here(&self, shard: ShardId) -> Result<String, ShardActionError> {
+        let handle = self.router.shard(shard).ok_or(ShardActionError::UnknownShard)?;
+        let made = handle.group.checkpoint().await.map_err(ShardActionError::Checkpoint)?;
         Ok(format!("a checkpoint of shard {shard} at index {}", made.index))
     }
 
@@ -132,7 +169,7 @@ impl Coordinator {
         to: &MemberSpec,
         request: MemberRequest,
         deadline: Instant,
-    ) -> Result<MemberResponse, String> {
+    ) -> Result<MemberResponse, MemberCallError> {
         if to.node == self.router.own() {
             return Ok(self.handle(request).await);
         }
@@ -189,7 +226,7 @@ impl Coordinator {
     }
 
     /// Notifies a node of its removal. Fails if the node does not respond.
-    pub(crate) async fn notify_removed(&self, member: &MemberSpec) -> Result<(), String> {
+    pub(crate) async fn notify_removed(&self, member: &MemberSpec) -> Result<(), MemberCallError> {
         let why = removal_message(member.node);
         let deadline = runtime::now() + REPORT_TIMEOUT;
         self.send_request(member, MemberRequest::Dismiss { why }, deadline).await.map(|_| ())
@@ -211,11 +248,10 @@ pub(super) async fn send_over(
     link: &Link,
     request: MemberRequest,
     deadline: Instant,
-) -> Result<MemberResponse, String> {
-    let body = codec::encode(&request).map_err(|error| error.to_string())?;
-    let sent = link.send(MEMBER_RPC_FRAME, Bytes::from(body), deadline);
-    let answer = sent.await.map_err(|error| error.to_string())?;
-    codec::decode(&answer).map_err(|error| error.to_string())
+) -> Result<MemberResponse, MemberCallError> {
+    let body = codec::encode(&request)?;
+    let answer = link.send(MEMBER_RPC_FRAME, Bytes::from(body), deadline).await?;
+    Ok(codec::decode(&answer)?)
 }
 
 /// Returns the current members of a roster.

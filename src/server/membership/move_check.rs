@@ -7,7 +7,7 @@ use holdfast_ledger::{LogIndex, NodeId, ShardId};
 
 use super::cluster_change::ClusterChangeError;
 use super::coordinator::{Coordinator, RunningProcess};
-use super::member_rpc::{MemberRequest, MemberResponse, send_over};
+use super::member_rpc::{MemberCallError, MemberRequest, MemberResponse, send_over};
 use super::report::NodeReport;
 use crate::peer::Address;
 use crate::runtime;
@@ -29,6 +29,19 @@ pub(super) struct CheckedMove {
     pub(super) advertised: String,
     /// Whether the same process answers at the recorded address.
     pub(super) answers_at_recorded: bool,
+}
+
+/// The process at `addr` lacks an entry of `shard` that `node` has acknowledged.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the node at {addr} runs on an old copy: its log of shard {shard} lacks entries that node \
+     {node} has acknowledged. Stop it, and move the directory that the old process left. If that \
+     is lost, start the other nodes: holdfast node replace {node}"
+)]
+pub(crate) struct OldCopyError {
+    node: NodeId,
+    addr: String,
+    shard: ShardId,
 }
 
 impl Coordinator {
@@ -66,14 +79,14 @@ impl Coordinator {
             return Err(ClusterChangeError::rule("old-process-is-gone", message));
         }
         check_log(node, to, &new.report, &acknowledged)
-            .map_err(|message| ClusterChangeError::rule("log-is-whole", message))?;
+            .map_err(|error| ClusterChangeError::rule("log-is-whole", error.to_string()))?;
         let advertised = new.process.map_or_else(|| to.to_owned(), |process| process.peer_addr);
         Ok(CheckedMove { advertised, answers_at_recorded })
     }
 
     /// Checks that this node, which now runs at `peer_addr`, has every entry that it has
     /// acknowledged to a present leader.
-    pub(super) async fn check_own_log(&self, peer_addr: &str) -> Result<(), String> {
+    pub(super) async fn check_own_log(&self, peer_addr: &str) -> Result<(), OldCopyError> {
         let own = self.router.own();
         let acknowledged = self.poll_acknowledged(own).await;
         check_log(own, peer_addr, &self.report(), &acknowledged)
@@ -108,12 +121,12 @@ impl Coordinator {
     }
 
     /// Asks the process with this identity at exactly this address.
-    async fn sight(&self, at: Address) -> Result<Sighting, String> {
+    async fn sight(&self, at: Address) -> Result<Sighting, MemberCallError> {
         let link = self.router.network().probe_link(at);
         let deadline = runtime::now() + PROBE_TIMEOUT;
         let ask = |request| send_over(&link, request, deadline);
         let MemberResponse::Report(report) = ask(MemberRequest::Report).await? else {
-            return Err("an unexpected answer".to_owned());
+            return Err(MemberCallError::UnexpectedResponse);
         };
         let process = match ask(MemberRequest::Process).await {
             Ok(MemberResponse::Process(process)) => process,
@@ -129,14 +142,10 @@ fn check_log(
     addr: &str,
     report: &NodeReport,
     acknowledged: &[(ShardId, LogIndex)],
-) -> Result<(), String> {
+) -> Result<(), OldCopyError> {
     let last_log = |shard| report.replica(shard).map(|replica| replica.last_log);
     match acknowledged.iter().find(|(shard, at)| last_log(*shard) < Some(*at)) {
-        Some((shard, _)) => Err(format!(
-            "the node at {addr} runs on an old copy: its log of shard {shard} lacks entries that \
-             node {node} has acknowledged. Stop it, and move the directory that the old process \
-             left. If that is lost, start the other nodes: holdfast node replace {node}"
-        )),
+        Some(&(shard, _)) => Err(OldCopyError { node, addr: addr.to_owned(), shard }),
         None => Ok(()),
     }
 }

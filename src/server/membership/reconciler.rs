@@ -26,8 +26,8 @@ use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
 use super::report::{ClusterView, quorum};
 use crate::raft::{MemberChange, Membership};
 use crate::runtime::{self, Instant};
-use crate::shard::ShardHandle;
 use crate::shard::leadership::HandoverCause;
+use crate::shard::{HandoverError, ShardHandle};
 
 /// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -45,6 +45,21 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Returns whether the operation with this id must wait, because readers of events need the node.
 type ReadersCheck = Box<dyn Fn(u64, NodeId) -> BoxFuture<'static, bool> + Send + Sync>;
+
+/// The reason why a change of members that is due must wait.
+#[derive(Debug, thiserror::Error)]
+enum ReconcileObstacle {
+    #[error("no remaining voter can lead now")]
+    NoSuccessor,
+    #[error(transparent)]
+    Handover(#[from] HandoverError),
+    #[error("{alive} of {all} voters would be alive: needs {}", quorum(*.all))]
+    NoQuorum { alive: usize, all: usize },
+    #[error("node {node} does not answer")]
+    NewVoterSilent { node: NodeId },
+    #[error("node {node} lacks {entries} entries")]
+    NewVoterBehind { node: NodeId, entries: u64 },
+}
 
 /// The task that reconciles one shard's membership. Every node runs one per shard.
 // Released: its public shape is fixed.
@@ -133,7 +148,7 @@ impl Reconciler {
         let read = self.coordinator.read_roster(runtime::now() + REQUEST_TIMEOUT).await;
         let roster = match read {
             Ok((roster, _)) => roster,
-            Err(why) => return self.log_once(why),
+            Err(why) => return self.log_once(why.to_string()),
         };
         let Some(change) = due(&roster, &membership) else { return };
         if let MemberChange::Voters(target) = &change
@@ -155,7 +170,7 @@ impl Reconciler {
         let shard = self.shard.shard();
         crate::info!(%shard, ?change, "changing the members");
         let group = self.shard.group().clone();
-        match group.change_members(change, leader, membership.at, CHANGE_TIMEOUT).await {
+        match group.commit_member_change(change, leader, membership.at, CHANGE_TIMEOUT).await {
             Ok(()) => self.last_logged.clear(),
             Err(why) => {
                 self.log_once(format!("the members were not changed: {why}"));
@@ -169,7 +184,7 @@ impl Reconciler {
         &self,
         change: &MemberChange,
         membership: &Membership,
-    ) -> Result<NodeId, String> {
+    ) -> Result<NodeId, ReconcileObstacle> {
         let own = self.coordinator.router.own();
         let stays = |node: &NodeId| match change {
             MemberChange::Voters(target) => target.contains(node),
@@ -178,7 +193,7 @@ impl Reconciler {
         };
         let mut voters = membership.all_voters().into_iter().filter(stays);
         let next = voters.find(|node| self.shard.could_lead(own, *node));
-        let next = next.ok_or("no remaining voter can lead now")?;
+        let next = next.ok_or(ReconcileObstacle::NoSuccessor)?;
         self.shard.hand_over_for(HandoverCause::Drained, own, Some(next)).await?;
         Ok(next)
     }
@@ -189,14 +204,14 @@ impl Reconciler {
         target: &BTreeSet<NodeId>,
         membership: &Membership,
         roster: &Roster,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReconcileObstacle> {
         let own = self.coordinator.router.own();
         let state = self.shard.group().state();
         let hears = |node: &NodeId| *node == own || state.has_heard(*node, SILENT_AFTER);
         let alive = target.iter().filter(|node| hears(node)).count();
         let all = target.len();
         if alive < quorum(all) {
-            return Err(format!("{alive} of {all} voters would be alive: needs {}", quorum(all)));
+            return Err(ReconcileObstacle::NoQuorum { alive, all });
         }
         let voted = membership.all_voters();
         for node in target.difference(&voted) {
@@ -207,7 +222,7 @@ impl Reconciler {
 
     /// Waits until a node itself reports having applied everything committed before this call.
     /// openraft's view of an empty node can be wrong.
-    async fn caught_up(&self, node: NodeId, roster: &Roster) -> Result<(), String> {
+    async fn caught_up(&self, node: NodeId, roster: &Roster) -> Result<(), ReconcileObstacle> {
         let committed = self.shard.group().committed();
         let deadline = runtime::now() + CATCH_UP_MAX;
         let mut only = roster.clone();
@@ -215,15 +230,15 @@ impl Reconciler {
         loop {
             let view = self.coordinator.poll_nodes(only.clone()).await;
             let report = view.told.get(&node);
-            let report = report.ok_or_else(|| format!("node {node} does not answer"))?;
+            let report = report.ok_or(ReconcileObstacle::NewVoterSilent { node })?;
             let applied = report.replica(self.shard.shard()).map(|one| one.applied);
             let applied = applied.unwrap_or_default();
             if applied >= committed {
                 return Ok(());
             }
             if runtime::now() >= deadline {
-                let lacks = committed.0.saturating_sub(applied.0);
-                return Err(format!("node {node} lacks {lacks} entries"));
+                let entries = committed.0.saturating_sub(applied.0);
+                return Err(ReconcileObstacle::NewVoterBehind { node, entries });
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
@@ -273,10 +288,11 @@ impl Reconciler {
             return None;
         }
         let router = &self.coordinator.router;
-        if let Some(lack) = self.history.obstacle(router, (id, &operation), &view).await {
+        if let Some(obstacle) = self.history.obstacle(router, (id, &operation), &view).await {
             // Any node shows the note as the step's progress.
-            let waiting = roster.operations.get_mut(&id).filter(|it| it.note != lack)?;
-            waiting.note = lack;
+            let note = obstacle.to_string();
+            let waiting = roster.operations.get_mut(&id).filter(|it| it.note != note)?;
+            waiting.note = note;
             return Some(roster);
         }
         if let Some(readers_need) = self.readers_need.as_ref().filter(|_| removes_next(&operation))
@@ -458,7 +474,7 @@ mod tests {
                 task.may_vote(&target.map(NodeId).into(), &membership, &roster).await
             };
             let why = "1 of 3 voters would be alive: needs 2";
-            assert_eq!(may_vote([1, 8, 9]).await, Err(why.to_owned()));
+            assert_eq!(may_vote([1, 8, 9]).await.expect_err("no quorum").to_string(), why);
             eventually("two of three", async || may_vote([1, 2, 9]).await.ok()).await;
         });
     }

@@ -16,8 +16,8 @@ use holdfast_ledger::NodeId;
 
 use super::cluster_change::ClusterChangeError;
 use super::coordinator::{Announcement, Coordinator};
-use super::member_rpc::{MemberRequest, MemberResponse};
-use super::move_check::CheckedMove;
+use super::member_rpc::{MemberCallError, MemberRequest, MemberResponse};
+use super::move_check::{CheckedMove, OldCopyError};
 use crate::peer::Confirmation;
 use crate::routing::{MemberSpec, address_of, uuid_hex};
 use crate::runtime;
@@ -50,6 +50,27 @@ pub struct ConfirmedMove {
     pub informed: BTreeSet<NodeId>,
 }
 
+/// A member's new addresses are not known to be recorded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MoveError {
+    #[error(transparent)]
+    OldCopy(#[from] OldCopyError),
+    /// The roster could not be read or written.
+    #[error("{0}")]
+    Roster(ClusterChangeError),
+    #[error("the roster has no such node")]
+    UnknownNode,
+    #[error("the roster has another log for that node")]
+    OtherLog,
+    #[error("another change came first")]
+    RosterChanged,
+    #[error(transparent)]
+    Call(MemberCallError),
+    /// Another member has tried, and sent the message of its own error.
+    #[error("{message}")]
+    Remote { message: String },
+}
+
 impl Coordinator {
     /// Returns whether the members know this node at `peer_addr`, or an operator has confirmed it.
     pub(crate) fn is_known_at(&self, peer_addr: &str) -> bool {
@@ -69,7 +90,7 @@ impl Coordinator {
 
     /// Announces this node's new addresses. Fails if no member can record them, or if this node
     /// runs on an old copy of its directory.
-    pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
+    pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), MoveError> {
         self.check_own_log(&own.peer_addr).await?;
         // Try locally first: if this node leads shard 0, no other member can reach the leader.
         let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
@@ -78,33 +99,38 @@ impl Coordinator {
             let request = MemberRequest::Moved(own.clone());
             match self.send_request(&member, request, deadline).await {
                 Ok(MemberResponse::Done(Ok(_))) => return Ok(()),
-                Ok(MemberResponse::Done(Err(why))) | Err(why) => last = why,
+                Ok(MemberResponse::Done(Err(message))) => last = MoveError::Remote { message },
                 Ok(_) => {}
+                Err(error) => last = MoveError::Call(error),
             }
         }
         Err(last)
     }
 
     /// Writes the new addresses of a member into the roster.
-    pub(super) async fn update_addresses(&self, member: MemberSpec) -> Result<String, String> {
+    pub(super) async fn update_addresses(&self, member: MemberSpec) -> Result<(), MoveError> {
         let deadline = runtime::now() + MOVE_TIMEOUT;
-        let (mut roster, _) = self.read_roster(deadline).await.inspect_err(|_| {
-            let stuck = Announcement { peer_addr: member.peer_addr.clone(), at: runtime::now() };
-            self.announcements.lock().insert(member.node, stuck);
-        })?;
+        let mut roster = match self.read_roster(deadline).await {
+            Ok((roster, _)) => roster,
+            Err(error) => {
+                let stuck = Announcement { peer_addr: member.peer_addr, at: runtime::now() };
+                self.announcements.lock().insert(member.node, stuck);
+                return Err(MoveError::Roster(error));
+            }
+        };
         self.announcements.lock().remove(&member.node);
-        let seat = roster.nodes.get_mut(&member.node).ok_or("the roster has no such node")?;
+        let seat = roster.nodes.get_mut(&member.node).ok_or(MoveError::UnknownNode)?;
         if uuid_hex(&seat.log_uuid) != member.log_uuid {
-            return Err("the roster has another log for that node".to_owned());
+            return Err(MoveError::OtherLog);
         }
         if (&seat.peer_addr, &seat.http_addr) != (&member.peer_addr, &member.http_addr) {
             seat.peer_addr = member.peer_addr;
             seat.http_addr = member.http_addr;
-            if !self.set_roster(roster, None, deadline).await.map_err(|why| why.to_string())? {
-                return Err("another change came first".to_owned());
+            if !self.set_roster(roster, None, deadline).await.map_err(MoveError::Roster)? {
+                return Err(MoveError::RosterChanged);
             }
         }
-        Ok("moved".to_owned())
+        Ok(())
     }
 
     /// Returns the announced addresses that shard 0 cannot commit.
@@ -237,7 +263,7 @@ mod tests {
             let update = async |member| cluster.coordinator().update_addresses(member).await;
             eventually("the refusal", async || {
                 let refused = update(wiped.clone()).await.expect_err("it has another log");
-                refused.contains("another log").then_some(())
+                refused.to_string().contains("another log").then_some(())
             })
             .await;
             assert_eq!(cluster.member(THIRD), before);
@@ -264,7 +290,8 @@ mod tests {
             let copy = without_shards(THIRD, cluster.coordinator().router.members());
             // A stall can hide the leader's answer.
             let refusal = async || {
-                copy.announce_move(moved(&cluster)).await.err().filter(|it| it.contains("old copy"))
+                let error = copy.announce_move(moved(&cluster)).await.err();
+                error.filter(|it| it.to_string().contains("old copy"))
             };
             eventually("the refusal", refusal).await;
         });

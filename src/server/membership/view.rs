@@ -23,8 +23,7 @@ impl Coordinator {
         &self,
         deadline: Instant,
     ) -> Result<(ClusterView, UnixMs), ClusterChangeError> {
-        let read = self.read_roster(deadline).await;
-        let (roster, now) = read.map_err(ClusterChangeError::Unavailable)?;
+        let (roster, now) = self.read_roster(deadline).await?;
         let schema = self.schema_of(&roster, deadline).await?;
         let (seen, reads) = join(self.poll_nodes(roster.clone()), self.poll_schemas(&roster)).await;
         Ok((ClusterView { schema, reads, ..seen }, now))

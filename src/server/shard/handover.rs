@@ -26,6 +26,29 @@ const STEP_HEARTBEATS: u32 = 4;
 /// The polling interval during a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// A handover has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HandoverError {
+    #[error("another handover is in progress")]
+    AnotherInProgress,
+    #[error("a membership change is in progress")]
+    MembersChanging,
+    #[error("no eligible voter has answered within two heartbeats")]
+    NoEligibleVoter,
+    #[error(
+        "node {to} cannot take over: it has not answered within two heartbeats, or still lacks \
+         entries after {} ms",
+        .catch_up_max.as_millis()
+    )]
+    SuccessorUnable { to: NodeId, catch_up_max: Duration },
+    /// The transfer was requested, so this leadership has ended all the same.
+    #[error("node {to} did not take the leadership")]
+    NotTaken { to: NodeId },
+    /// Carries the message of the group.
+    #[error("{message}")]
+    RaftStopped { message: String },
+}
+
 impl ShardHandle {
     /// Returns what a verdict on this node depends on, apart from a leader's own observations.
     pub(crate) fn situation(&self, own: NodeId, preferred: Option<NodeId>) -> Situation {
@@ -50,7 +73,9 @@ impl ShardHandle {
     /// Fails if no voter is eligible; the gate then reopens. Also fails if the transfer does not
     /// complete; the gate then stays closed, because openraft has ended this leadership.
     pub async fn hand_over(&self, own: NodeId, to: Option<NodeId>) -> Result<(), String> {
-        self.hand_over_for(HandoverCause::Requested, own, to).await
+        self.hand_over_for(HandoverCause::Requested, own, to)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// As [`Self::hand_over`], with the cause for the log.
@@ -59,12 +84,12 @@ impl ShardHandle {
         cause: HandoverCause,
         own: NodeId,
         to: Option<NodeId>,
-    ) -> Result<(), String> {
+    ) -> Result<(), HandoverError> {
         if !self.is_leader() {
             return Ok(());
         }
-        let turn = self.handover_turn.try_lock().map_err(|_| "another handover is in progress")?;
-        let _kept = self.group.keep_members().ok_or("a membership change is in progress")?;
+        let turn = self.handover_turn.try_lock().map_err(|_| HandoverError::AnotherInProgress)?;
+        let _kept = self.group.keep_members().ok_or(HandoverError::MembersChanging)?;
         let successors = to.map_or_else(|| self.other_voters(own), |to| vec![to]);
         self.transfer(&turn, cause, &successors).await
     }
@@ -93,11 +118,11 @@ impl ShardHandle {
         &self,
         cause: HandoverCause,
         successors: &[NodeId],
-    ) -> Result<(), String> {
+    ) -> Result<(), HandoverError> {
         let turn = self.handover_turn.lock().await;
         let kept = self.group.keep_members();
         if kept.is_none() && matches!(cause, HandoverCause::Preferred | HandoverCause::Drained) {
-            return Err("a membership change is in progress".to_owned());
+            return Err(HandoverError::MembersChanging);
         }
         self.transfer(&turn, cause, successors).await
     }
@@ -149,12 +174,12 @@ impl ShardHandle {
         turn: &MutexGuard<'_, ()>,
         cause: HandoverCause,
         successors: &[NodeId],
-    ) -> Result<(), String> {
+    ) -> Result<(), HandoverError> {
         let Some(&best) = self.eligible(successors, false).first() else {
             return match successors {
                 _ if !self.is_leader() => Ok(()),
                 [to] => Err(self.unable(*to)),
-                _ => Err("no eligible voter has answered within two heartbeats".to_owned()),
+                _ => Err(HandoverError::NoEligibleVoter),
             };
         };
         let Some(mut gate) = self.close_gate(turn) else { return Ok(()) };
@@ -165,7 +190,8 @@ impl ShardHandle {
         if !self.still_leads(closed) {
             return Ok(());
         }
-        self.group.transfer_to(to).await?;
+        let stopped = |message| HandoverError::RaftStopped { message };
+        self.group.transfer_to(to).await.map_err(stopped)?;
         // After a transfer request openraft accepts no more entries from this leadership, whatever
         // the result. The gate therefore stays closed for it.
         gate.is_armed = false;
@@ -178,8 +204,8 @@ impl ShardHandle {
             runtime::sleep(POLL_INTERVAL).await;
         }
         crate::warn!(%shard, %to, %cause, "the handover was not confirmed: stepping down");
-        self.group.step_down(closed.term, to).await?;
-        Err(format!("node {to} did not take the leadership"))
+        self.group.step_down(closed.term, to).await.map_err(stopped)?;
+        Err(HandoverError::NotTaken { to })
     }
 
     /// Closes the gate until the guard is dropped. Returns `None` unless this node leads.
@@ -238,12 +264,8 @@ impl ShardHandle {
         near + 2 * self.fitness.round_trip(node)
     }
 
-    fn unable(&self, to: NodeId) -> String {
-        format!(
-            "node {to} cannot take over: it has not answered within two heartbeats, or still lacks \
-             entries after {} ms",
-            self.step_max(CATCH_UP_MAX, to).as_millis()
-        )
+    fn unable(&self, to: NodeId) -> HandoverError {
+        HandoverError::SuccessorUnable { to, catch_up_max: self.step_max(CATCH_UP_MAX, to) }
     }
 }
 
@@ -300,7 +322,10 @@ mod tests {
             }
             shard.abstaining.note(LEVEL, false);
             assert!(!shard.could_lead(OWN, LEVEL));
-            assert_eq!(shard.hand_over(OWN, Some(LEVEL)).await, Err(shard.unable(LEVEL)));
+            assert_eq!(
+                shard.hand_over(OWN, Some(LEVEL)).await,
+                Err(shard.unable(LEVEL).to_string())
+            );
             assert!(shard.leads(), "the gate was never closed");
         });
     }

@@ -37,6 +37,7 @@ pub(crate) use deadline::{is_expired, late_or_paused, millis};
 pub(crate) use fast_path::CountedKeys;
 pub use fence::FenceCause;
 pub use handle::{Abstaining, ShardHandle, open_shard};
+pub(crate) use handover::HandoverError;
 pub use limits::ShardLimits;
 pub(crate) use pending_calls::PendingCalls;
 pub use request::{Consistency, Hop, Outcome, Reply, Request, Statement};

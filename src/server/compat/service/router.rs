@@ -110,12 +110,12 @@ impl Service {
 
     /// Notifies a node of its removal. Fails if the node does not respond.
     pub async fn tell_removed(self: &Arc<Self>, member: &MemberSpec) -> Result<(), String> {
-        self.coordinator.notify_removed(member).await
+        self.coordinator.notify_removed(member).await.map_err(|error| error.to_string())
     }
 
     /// Announces this node's new addresses. Fails if no member can record them.
     pub async fn tell_moved(self: &Arc<Self>, own: MemberSpec) -> Result<(), String> {
-        self.coordinator.announce_move(own).await
+        self.coordinator.announce_move(own).await.map_err(|error| error.to_string())
     }
 
     /// Returns the reason for this node's removal, if another member knows of one.
@@ -133,7 +133,7 @@ impl Service {
         self: &Arc<Self>,
         deadline: Instant,
     ) -> Result<(Roster, UnixMs), String> {
-        self.coordinator.read_roster(deadline).await
+        self.coordinator.read_roster(deadline).await.map_err(|error| error.to_string())
     }
 
     /// Writes the roster. Returns `Ok(false)` if another change came first.

@@ -116,11 +116,14 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
                 match live.service.coordinator.announce_move(moved).await {
                     Ok(()) => crate::info!("reported this node's new addresses"),
                     Err(why) if !std::mem::replace(&mut has_warned, true) => crate::warn!(
-                        why,
+                        why = why.to_string(),
                         "could not report this node's new addresses yet; if sales stay paused, \
                          `holdfast status` names the step"
                     ),
-                    Err(why) => crate::debug!(why, "the new addresses are still not reported"),
+                    Err(why) => crate::debug!(
+                        why = why.to_string(),
+                        "the new addresses are still not reported"
+                    ),
                 }
             }
         }

@@ -63,6 +63,23 @@ pub enum MemberChange {
     Forget(BTreeSet<NodeId>),
 }
 
+/// A change of members is not known to be committed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MemberChangeError {
+    /// Definite: nothing was proposed.
+    #[error("refused: no entry of this leadership is applied yet")]
+    LeadershipNotEstablished,
+    /// The leadership or the membership is not the expected one, or the change is invalid.
+    #[error("refused: {0}")]
+    Refused(Box<ClientWriteError<TypeConfig>>),
+    /// Unknown: the change may still take effect.
+    #[error("{0}")]
+    Failed(Box<RaftError<TypeConfig, ClientWriteError<TypeConfig>>>),
+    /// Unknown: the change may still take effect.
+    #[error("not committed in time")]
+    TimedOut,
+}
+
 pub(super) fn by_raft_id(members: BTreeMap<NodeId, Member>) -> BTreeMap<u64, Member> {
     members.into_iter().map(|(node, member)| (node.0, member)).collect_tree()
 }
@@ -130,6 +147,18 @@ impl Group {
         at: Option<LogPosition>,
         within: Duration,
     ) -> Result<(), String> {
+        let changed = self.commit_member_change(change, leader, at, within).await;
+        changed.map_err(|error| error.to_string())
+    }
+
+    /// As [`Group::change_members`], with a typed error.
+    pub(crate) async fn commit_member_change(
+        &self,
+        change: MemberChange,
+        leader: LeaderId,
+        at: Option<LogPosition>,
+        within: Duration,
+    ) -> Result<(), MemberChangeError> {
         let change = match change {
             MemberChange::Learners(members) => ChangeMembers::AddNodes(by_raft_id(members)),
             MemberChange::Addresses(members) => ChangeMembers::SetNodes(by_raft_id(members)),
@@ -147,7 +176,7 @@ impl Group {
             progress.wait_for(|at| at.is_some_and(|at| at.leader >= leader)).await.is_ok()
         };
         if runtime::timeout_at(deadline, established).await != Ok(true) {
-            return Err("refused: no entry of this leadership is applied yet".to_owned());
+            return Err(MemberChangeError::LeadershipNotEstablished);
         }
         let changed = Box::pin(async {
             let _guard = self.membership_lock.lock().await;
@@ -159,9 +188,9 @@ impl Group {
                 error @ (ClientWriteError::ForwardToLeader(_)
                 | ClientWriteError::ChangeMembershipError(_)
                 | ClientWriteError::PreconditionFailed(_)),
-            ))) => Err(format!("refused: {error}")),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("not committed in time".to_owned()),
+            ))) => Err(MemberChangeError::Refused(Box::new(error))),
+            Ok(Err(error)) => Err(MemberChangeError::Failed(Box::new(error))),
+            Err(_) => Err(MemberChangeError::TimedOut),
         }
     }
 }
