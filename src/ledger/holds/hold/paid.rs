@@ -25,7 +25,7 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::CartPart;
-use crate::shop::cart::line_check::{Exemptions, LineClaim};
+use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
 use crate::shop::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
@@ -230,7 +230,12 @@ impl Ledger {
         )?;
         match place.options.predecessor() {
             Some(predecessor) => self.plan_replacement(place, predecessor, found),
-            None => self.check_line(LineClaim::New(place), (0, 0), None, Exemptions::RecordedSale),
+            None => self.check_line(
+                LineClaim::New(place),
+                EarlierUnits::NONE,
+                None,
+                Exemptions::RecordedSale,
+            ),
         }
     }
 

@@ -35,6 +35,22 @@ pub struct AttachedLine {
 }
 
 impl AttachedLine {
+    fn of(line: HoldView) -> AttachedLine {
+        AttachedLine {
+            id: line.id,
+            item: line.name.item,
+            region: line.region,
+            state: line.state,
+            quantity: line.quantity,
+            sold: line.sold,
+            placed_at: line.placed_at,
+            revision: line.revision,
+            reference: line.reference,
+            note: line.note,
+            facts: line.facts,
+        }
+    }
+
     fn view(&self, cart: &HoldView, part: LinePart) -> HoldView {
         let facts = self.facts.as_deref().cloned().unwrap_or_default();
         // Exhaustive, so that a new field must travel here or follow from the cart.
@@ -66,28 +82,8 @@ impl HoldView {
 
     /// Adds the lines that were read from their shards.
     pub fn attach(&mut self, lines: &[HoldView]) {
-        let attached = |line: HoldView| {
-            let HoldView { id, region, state, quantity, sold, placed_at, revision, .. } = line;
-            let item = line.name.item;
-            let reference = line.reference;
-            let note = line.note;
-            let facts = line.facts;
-            AttachedLine {
-                id,
-                item,
-                region,
-                state,
-                quantity,
-                sold,
-                placed_at,
-                revision,
-                reference,
-                note,
-                facts,
-            }
-        };
         self.facts.get_or_insert_default().lines =
-            Some(lines.iter().cloned().map(attached).collect());
+            Some(lines.iter().cloned().map(AttachedLine::of).collect());
     }
 
     /// Returns the lines that existed when a cart's answer was made, if it has them.
@@ -120,10 +116,10 @@ impl Ledger {
 
     /// As [`Ledger::attach_lines`]. Looks up no key if `known` has every line.
     pub(super) fn attach_known_lines(&self, cart: &mut HoldView, known: &[RecordAddress]) {
-        if !cart.cart().is_some_and(|part| self.has_all_lines(part))
-            || cart.owed_end().is_some()
-            || cart.owed_returns().is_some()
-        {
+        if !cart.cart().is_some_and(|part| self.has_all_lines(part)) {
+            return;
+        }
+        if cart.owed_end().is_some() || cart.owed_returns().is_some() {
             return;
         }
         let attached = |at: RecordAddress| self.attached(&self.hold_at(at)?);

@@ -23,12 +23,40 @@ pub(crate) enum LineClaim<'a> {
     Expired(&'a HoldRef<'a>),
 }
 
+impl<'a> LineClaim<'a> {
+    fn buyer(self) -> Option<&'a str> {
+        match self {
+            LineClaim::New(place) => place.buyer,
+            LineClaim::Expired(hold) => hold.record.buyer,
+        }
+    }
+
+    fn quantity(self) -> u64 {
+        match self {
+            LineClaim::New(place) => place.quantity,
+            LineClaim::Expired(hold) => hold.record.quantity,
+        }
+    }
+}
+
 /// The rules that a line need not obey.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exemptions {
     None,
     /// A lost log has granted the units already (`holds/hold/paid.rs`).
     RecordedSale,
+}
+
+/// The units that earlier lines of the same command take from a line's bucket.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EarlierUnits {
+    pub(crate) of_bucket: u64,
+    /// Those for the line's region. They are fewer than `of_bucket` only after a collapse.
+    pub(crate) of_region: u64,
+}
+
+impl EarlierUnits {
+    pub(crate) const NONE: EarlierUnits = EarlierUnits { of_bucket: 0, of_region: 0 };
 }
 
 /// The share of one bucket in what a predecessor gives back.
@@ -50,20 +78,21 @@ impl BucketCredit {
     /// A referral may be newer than the reading of a dormant line, and already lack its units. It
     /// is only certain that the buyer's other units were within the limit together with them.
     fn freed(&self, at: KeyLocation, limit: u64) -> u64 {
-        let [own, dormant] =
-            [&self.allowance, &self.dormant].map(|it| it.get(&at.region).copied().unwrap_or(0));
+        let own = self.allowance.get(&at.region).copied().unwrap_or(0);
+        let dormant = self.dormant.get(&at.region).copied().unwrap_or(0);
         let referred = at.referred.0.saturating_add(at.referred.1);
-        own.saturating_add(referred.saturating_sub(limit.saturating_sub(dormant)).min(dormant))
+        let others_max = limit.saturating_sub(dormant);
+        let still_counted = referred.saturating_sub(others_max).min(dormant);
+        own.saturating_add(still_counted)
     }
 }
 
 impl Ledger {
-    /// Checks a line, after other lines of its command have taken `earlier` units of its bucket,
-    /// `of_region` of them for its region. The two differ only after a collapse.
+    /// Checks a line, after other lines of its command have taken `earlier` units.
     pub(crate) fn check_line(
         &self,
         line: LineClaim<'_>,
-        (earlier, of_region): (u64, u64),
+        earlier: EarlierUnits,
         credit: Option<&BucketCredit>,
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
@@ -72,21 +101,24 @@ impl Ledger {
         // A recorded sale names its seats, as a successor does.
         let nothing = BucketCredit::default();
         let credit = credit.or(is_exempt.then_some(&nothing));
-        let (found @ (location, item, bucket), buyer, quantity, exchange) = match line {
-            LineClaim::Expired(it) => {
-                ((it.location, it.item, it.bucket), it.record.buyer, it.record.quantity, None)
-            }
+        let found;
+        let mut exchange = None;
+        match line {
+            LineClaim::Expired(hold) => found = (hold.location, hold.item, hold.bucket),
             LineClaim::New(place) => {
                 validate::quantity("quantity", place.quantity)?;
                 validate::reference("reference", place.reference)?;
-                let found @ (_, item, bucket) =
-                    self.locate_placement(self.hashes(place.buyer, place.key), place)?;
+                found = self.locate_placement(self.hashes(place.buyer, place.key), place)?;
+                let (_, item, bucket) = found;
                 item.check_expanded(place, bucket)?;
-                let seats = credit.map_or(Ok(None), |it| bucket.units_of_line(place, &it.seats))?;
-                (found, place.buyer, place.quantity, seats)
+                if let Some(credit) = credit {
+                    exchange = bucket.units_of_line(place, &credit.seats)?;
+                }
             }
-        };
-        let wanted = earlier.saturating_add(quantity);
+        }
+        let (location, item, bucket) = found;
+        let quantity = line.quantity();
+        let wanted = earlier.of_bucket.saturating_add(quantity);
         let given = credit.unwrap_or(&nothing);
         let extra = wanted.saturating_sub(given.units);
         if is_exempt {
@@ -104,14 +136,16 @@ impl Ledger {
                 plan.parts = hold.sell_units(quantity, None, now)?.unwrap_or_default();
             }
         }
-        let limit = item.rules.limit.filter(|_| !is_exempt);
+        let limit = if is_exempt { None } else { item.rules.limit };
         let freed = limit.map_or(0, |limit| given.freed(location, limit));
-        let counted = of_region.saturating_add(quantity).saturating_sub(freed);
-        self.check_allowance(location, bucket, buyer, limit, counted)?;
-        plan.demand.free = match extra {
-            0 => 0,
-            _ if is_exempt => self.paid_demand(found, extra)?.free,
-            _ => self.check_extra_stock(location, bucket, extra)?,
+        let counted = earlier.of_region.saturating_add(quantity).saturating_sub(freed);
+        self.check_allowance(location, bucket, line.buyer(), limit, counted)?;
+        plan.demand.free = if extra == 0 {
+            0
+        } else if is_exempt {
+            self.paid_demand(found, extra)?.free
+        } else {
+            self.check_extra_stock(location, bucket, extra)?
         };
         if let LineClaim::New(place) = line
             && let Some(role) = &place.options.cart

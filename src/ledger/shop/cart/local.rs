@@ -5,8 +5,8 @@
 //! applies the entry, after the key and the cart's own item.
 //!
 //! A line's item may also be collapsed, or have regions if the line's own has one bucket, on the
-//! item's home shard. Under schema version 9 that must be bucket 0, and holds only for an order
-//! that cannot take the steps.
+//! item's home shard. Before [`Rule::HomeRegionsAreLocal`] that had to be bucket 0, and held only
+//! for an order that cannot take the steps.
 //!
 //! Such a line takes only its own bucket's units. If they are too few, the leader borrows
 //! (`shop/lack.rs`) and proposes the command again.
@@ -32,7 +32,7 @@ enum Distance {
 
 impl Distance {
     /// Refuses a line of an order that cannot take the steps because of `ability`.
-    fn refusal(self, (field, item): (&str, &str), ability: &str, ledger: &Ledger) -> Refusal {
+    fn refusal(self, field: &str, item: &str, ability: &str, ledger: &Ledger) -> Refusal {
         let cause = match self {
             Distance::NotHere => return Refusal::ItemNotFound,
             Distance::Spread => "has several buckets or regions",
@@ -55,32 +55,45 @@ impl Distance {
     }
 }
 
+/// A line's wish for seats in a hall.
+struct HallWish {
+    hall: BucketRef,
+    names_seats: bool,
+}
+
 /// The items of a cart that were found to be local so far.
 pub(crate) struct LocalItems<'a> {
     ledger: &'a Ledger,
     /// The longest life that all of them allow, in ms.
     life_ms: u64,
-    /// Each wish for a hall, and whether it names its seats.
-    halls: Vec<(BucketRef, bool)>,
+    wishes: Vec<HallWish>,
+    /// Whether only one command can place the order.
     has_no_steps: bool,
     has_bundle: bool,
 }
 
 impl LocalItems<'_> {
     pub(crate) fn of(ledger: &Ledger) -> LocalItems<'_> {
-        let life_ms = u64::MAX;
-        let halls = Vec::new();
-        LocalItems { ledger, life_ms, halls, has_no_steps: false, has_bundle: false }
+        LocalItems {
+            ledger,
+            life_ms: u64::MAX,
+            wishes: Vec::new(),
+            has_no_steps: false,
+            has_bundle: false,
+        }
     }
 
     fn add(
         &mut self,
-        (name, region): (NameRef<'_>, Option<&str>),
+        name: NameRef<'_>,
+        region: Option<&str>,
         choice: Option<&UnitChoice>,
         is_line: bool,
     ) -> Result<BucketRef, Distance> {
         let (key, item) = self.ledger.named(name).ok_or(Distance::NotHere)?;
-        if item.record.layout.len() != 1 && !(is_line && self.takes_line(item, region)) {
+        let has_one_bucket = item.record.layout.len() == 1;
+        let has_local_bucket = has_one_bucket || (is_line && self.takes_line(item, region));
+        if !has_local_bucket {
             return Err(Distance::Spread);
         }
         let bucket = self.ledger.buckets.get(&item.bucket_of_line(key, region));
@@ -90,15 +103,12 @@ impl LocalItems<'_> {
             return Err(Distance::Draw);
         }
         if bucket.hall.is_some() {
-            let is_named = matches!(choice, Some(UnitChoice::Named(_)));
-            if self
-                .halls
-                .iter()
-                .any(|&(hall, was_named)| hall == bucket.key && !(was_named && is_named))
-            {
+            let names_seats = matches!(choice, Some(UnitChoice::Named(_)));
+            let mut rivals = self.wishes.iter().filter(|wish| wish.hall == bucket.key);
+            if rivals.any(|rival| !rival.names_seats || !names_seats) {
                 return Err(Distance::OpenWishes);
             }
-            self.halls.push((bucket.key, is_named));
+            self.wishes.push(HallWish { hall: bucket.key, names_seats });
         }
         self.has_bundle |= item.is_bundle();
         self.life_ms = self.life_ms.min(item.rules.hold.lifetime_ms_max);
@@ -108,9 +118,14 @@ impl LocalItems<'_> {
     /// Returns whether a line of an item with several buckets is local. An unknown region counts as
     /// the default one, and the check of the line refuses it.
     fn takes_line(&self, item: &StoredItem, region: Option<&str>) -> bool {
-        let region = item.region(region).map(|it| it.ordinal).unwrap_or_default();
-        let allows_regions = self.has_no_steps || self.ledger.follows(Rule::HomeRegionsAreLocal);
-        item.is_collapsed() || (allows_regions && self.ledger.sells_at_home(item, region))
+        if item.is_collapsed() {
+            return true;
+        }
+        if !self.has_no_steps && !self.ledger.follows(Rule::HomeRegionsAreLocal) {
+            return false;
+        }
+        let region = item.region(region).map(|region| region.ordinal).unwrap_or_default();
+        self.ledger.sells_at_home(item, region)
     }
 
     /// Adds the items of lines. `ability` is the reason why they cannot take the steps.
@@ -123,19 +138,15 @@ impl LocalItems<'_> {
         let mut sites = Vec::with_capacity(new.lines.len());
         self.has_no_steps = ability.is_some();
         for (number, line) in new.lines.iter().enumerate() {
-            for (at, item) in line.items().enumerate() {
+            for (rank, item) in line.items().enumerate() {
                 let name = NameRef { tenant: new.tenant, item };
-                match (
-                    self.add((name, line.region.as_deref()), line.choice.as_ref(), true),
-                    ability,
-                ) {
-                    (Ok(bucket), _) => {
-                        sites.extend((at == 0).then_some(LineSite { shard, bucket }))
-                    }
-                    (Err(_), None) => return refuse(Refusal::NotLocal),
-                    (Err(why), Some(ability)) => {
+                match self.add(name, line.region.as_deref(), line.choice.as_ref(), true) {
+                    Ok(bucket) if rank == 0 => sites.push(LineSite { shard, bucket }),
+                    Ok(_) => {}
+                    Err(distance) => {
+                        let Some(ability) = ability else { return refuse(Refusal::NotLocal) };
                         let field = if line.has_from() { "from" } else { "item" };
-                        let why = why.refusal((field, item), ability, self.ledger);
+                        let why = distance.refusal(field, item, ability, self.ledger);
                         return Err(Answer::Refused(why).of_line(number, item));
                     }
                 }
@@ -164,11 +175,14 @@ impl Ledger {
             return true;
         }
         let mut buckets = item.record.layout.iter().filter(|bucket| bucket.region == region);
-        let (Some(only), None) = (buckets.next(), buckets.next()) else { return false };
-        if self.follows(Rule::HomeRegionsAreLocal) {
-            return item.record.home.is_some() && only.shard == self.context.shard;
+        let Some(only) = buckets.next() else { return false };
+        if buckets.next().is_some() {
+            return false;
         }
-        self.follows(Rule::FirstBucketsRegionIsLocal) && only.bucket == BucketId(0)
+        if !self.follows(Rule::HomeRegionsAreLocal) {
+            return self.follows(Rule::FirstBucketsRegionIsLocal) && only.bucket == BucketId(0);
+        }
+        item.record.home.is_some() && only.shard == self.context.shard
     }
 
     /// Returns whether this replica would take an expanded order by one command.
@@ -186,18 +200,27 @@ impl Ledger {
 
     /// Adds an order's items while they are local. Returns whether the order is.
     fn add_all(&self, order: &CartOrder, items: &mut LocalItems<'_>) -> bool {
+        if !self.follows(Rule::LocalOrderIsOneCommand) {
+            return false;
+        }
         // A lagging replica may lack the hall. The steps of another node may have chosen the cart's
         // own seats, and one command would then be refused as another request with that key.
         let may_be_seated = !matches!(order.cart.options.choice, Some(UnitChoice::Named(_)))
             && order.contested_items().contains(&order.cart.name);
-        self.follows(Rule::LocalOrderIsOneCommand)
-            && !may_be_seated
-            && (!order.cart.options.paid || order.cart.borrowed().order().is_some())
-            && (1..=LINES_MAX).contains(&order.lines.len())
-            && order.parts().all(|(line, it)| {
-                let name = (it.name.borrowed(), it.region.as_deref());
-                items.add(name, it.options.choice.as_ref(), line.is_some()).is_ok()
-            })
+        if may_be_seated {
+            return false;
+        }
+        if order.cart.options.paid && !order.is_order() {
+            return false;
+        }
+        if !(1..=LINES_MAX).contains(&order.lines.len()) {
+            return false;
+        }
+        order.parts().all(|(number, place)| {
+            let choice = place.options.choice.as_ref();
+            let is_line = number.is_some();
+            items.add(place.name.borrowed(), place.region.as_deref(), choice, is_line).is_ok()
+        })
     }
 
     /// Returns the terms of a whole cart's lines. A line with `from` has its first item's site.
@@ -213,9 +236,10 @@ impl Ledger {
             "need a cluster founded with --shop",
         )?;
         let mut items = LocalItems::of(self);
-        if items.add((cart.name, cart.region), cart.options.choice.as_ref(), false).is_err()
-            || (cart.options.paid && order.is_none())
-        {
+        if items.add(cart.name, cart.region, cart.options.choice.as_ref(), false).is_err() {
+            return refuse(Refusal::NotLocal);
+        }
+        if cart.options.paid && order.is_none() {
             return refuse(Refusal::NotLocal);
         }
         // An edit continues the life that the book's earlier rules have allowed.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bundle::{AddedLine, Expansion, fingerprint};
-use super::line_check::{BucketCredit, Exemptions, LineClaim};
+use super::line_check::{BucketCredit, EarlierUnits, Exemptions, LineClaim};
 use super::{BundleRole, CartRole, CartTerms, LineKeys, LinePart, UNPLACED_LINE_KEY};
 use crate::format::page::tagged::is_default;
 use crate::format::page::value;
@@ -121,10 +121,12 @@ impl PlacePlan {
 
     /// Refuses a line that has a named unit of this cart.
     fn check_apart(&self, line: PlacePlan) -> Checked<PlacePlan> {
-        let others = self.with_lines().filter(|it| it.location.bucket == line.location.bucket);
-        let mut taken = others.filter_map(PlacePlan::seats);
-        let is_apart = line.seats().is_none_or(|own| !taken.any(|it| it.overlaps(&own)));
-        require(is_apart, "units", "must not repeat a unit of the cart").map(|()| line)
+        let Some(seats) = line.seats() else { return Ok(line) };
+        let others =
+            self.with_lines().filter(|other| other.location.bucket == line.location.bucket);
+        let repeats_unit = others.filter_map(PlacePlan::seats).any(|taken| taken.overlaps(&seats));
+        require(!repeats_unit, "units", "must not repeat a unit of the cart")?;
+        Ok(line)
     }
 
     /// Iterates over the buckets of a cart, each with the units that must be available there.
@@ -165,13 +167,13 @@ impl Ledger {
         terms: &mut CartTerms,
         plan: &mut PlacePlan,
     ) -> Checked<()> {
-        self.plan_each_line(new, terms, plan).or_else(|answer| {
-            if matches!(&*answer, Answer::Refused(why) if *why.without_line() == Refusal::NotOwner)
-            {
-                self.check_referred(new)?;
-            }
-            Err(answer)
-        })
+        let Err(answer) = self.plan_each_line(new, terms, plan) else { return Ok(()) };
+        if let Answer::Refused(why) = &*answer
+            && *why.without_line() == Refusal::NotOwner
+        {
+            self.check_referred(new)?;
+        }
+        Err(answer)
     }
 
     fn plan_each_line(
@@ -186,7 +188,7 @@ impl Ledger {
             let options = &self.options_of_line(new, number, bucket, terms);
             let place = PlaceRef { options, ..new.placement(line, UNPLACED_LINE_KEY) };
             let own =
-                self.check_beside(plan, (place, bucket), plan.credit_in(bucket), new.exemptions);
+                self.check_beside(plan, place, bucket, plan.credit_in(bucket), new.exemptions);
             plan.lines.push(own.map_err(|answer| answer.of_line(number, &line.item))?);
         }
         for (number, line) in new.lines.iter().enumerate().filter(|(_, line)| line.has_from()) {
@@ -195,7 +197,7 @@ impl Ledger {
                     let options = &self.options_of_line(new, number, bucket, terms);
                     let place =
                         PlaceRef { name, options, ..new.placement(line, UNPLACED_LINE_KEY) };
-                    self.check_beside(plan, (place, bucket), credit, new.exemptions)
+                    self.check_beside(plan, place, bucket, credit, new.exemptions)
                 })?;
             terms.sites[number].bucket = own.location.bucket;
             plan.lines.insert(number, own);
@@ -219,7 +221,9 @@ impl Ledger {
             && let Some(expansion) = new.expansion
         {
             *parts = expansion.parts_of(u8::try_from(number).ok(), &terms.sites);
-            parts.iter_mut().for_each(|part| part.line = part.line.saturating_add(new.first));
+            for part in parts {
+                part.line = part.line.saturating_add(new.first);
+            }
         }
         PlaceOptions {
             choice: line.choice.clone(),
@@ -236,42 +240,59 @@ impl Ledger {
     fn check_beside(
         &self,
         cart: &PlacePlan,
-        (line, at): (PlaceRef<'_>, BucketRef),
+        line: PlaceRef<'_>,
+        at: BucketRef,
         credit: Option<&BucketCredit>,
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
-        let region = || Some(self.named(line.name)?.1.region(line.region)?.ordinal);
-        let beside = cart.with_lines().filter(|it| it.location.bucket == at);
-        let of_region = beside.filter(|it| Some(it.location.region) == region());
-        let of_region = of_region.map(|it| it.demand.quantity).fold(0, u64::saturating_add);
-        let earlier = (cart.units_of(at), of_region);
+        let earlier = self.earlier_units(cart, line, at);
         let check = |earlier| {
             cart.check_apart(self.check_line(LineClaim::New(line), earlier, credit, exemptions)?)
         };
-        if earlier.0 == 0 || credit.is_some() || exemptions != Exemptions::None {
+        if earlier.of_bucket == 0 || credit.is_some() || exemptions != Exemptions::None {
             return check(earlier);
         }
         // The line's own shortage comes before the limit of both, so that `from` passes over it.
         let (_, item, bucket) = self.locate_placement(self.hashes(line.buyer, line.key), line)?;
-        check((0, 0)).and_then(|_| check(earlier)).map_err(|mut answer| {
-            if let Answer::Refused(why) = &mut *answer {
-                self.count_as_held(why, earlier, (item, bucket));
+        let mut checked = check(EarlierUnits::NONE).and_then(|_| check(earlier));
+        if let Err(answer) = &mut checked
+            && let Answer::Refused(why) = &mut **answer
+        {
+            self.count_as_held(why, earlier, item, bucket);
+        }
+        checked
+    }
+
+    /// Returns the units that a cart's plan takes so far from the bucket `at` of its next line.
+    #[inline]
+    fn earlier_units(&self, cart: &PlacePlan, line: PlaceRef<'_>, at: BucketRef) -> EarlierUnits {
+        // Most lines are alone in their bucket, and need not look up their region.
+        let region_of_line = || {
+            let (_, item) = self.named(line.name)?;
+            Some(item.region(line.region)?.ordinal)
+        };
+        let mut earlier = EarlierUnits::NONE;
+        for plan in cart.with_lines().filter(|plan| plan.location.bucket == at) {
+            earlier.of_bucket = earlier.of_bucket.saturating_add(plan.demand.quantity);
+            if Some(plan.location.region) == region_of_line() {
+                earlier.of_region = earlier.of_region.saturating_add(plan.demand.quantity);
             }
-            answer
-        })
+        }
+        earlier
     }
 
     /// Gives a line the refusal of step 2, at which the cart's `earlier` units are already held.
     fn count_as_held(
         &self,
         why: &mut Refusal,
-        (earlier, of_region): (u64, u64),
-        (item, bucket): (&StoredItem, &Bucket),
+        earlier: EarlierUnits,
+        item: &StoredItem,
+        bucket: &Bucket,
     ) {
         if let Refusal::BuyerLimit { held, .. } = why {
-            *held = held.saturating_add(of_region);
+            *held = held.saturating_add(earlier.of_region);
         } else if let Refusal::InsufficientStock { available } = why {
-            *available = available.saturating_sub(earlier);
+            *available = available.saturating_sub(earlier.of_bucket);
             if *available == 0 && item.record.layout.len() == 1 {
                 *why = self.sold_out(item, bucket);
             }

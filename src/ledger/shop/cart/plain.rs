@@ -39,13 +39,14 @@ struct PlainLine<'a> {
 impl<'a> PlainLine<'a> {
     fn of(line: &'a WholeLine) -> Option<PlainLine<'a>> {
         let WholeLine { item, quantity, region, reference, choice, bundle, alternatives } = line;
-        let region = region.as_deref();
-        let reference = reference.as_deref();
-        (choice.is_none() && bundle.is_none() && alternatives.is_none()).then_some(PlainLine {
+        if choice.is_some() || bundle.is_some() || alternatives.is_some() {
+            return None;
+        }
+        Some(PlainLine {
             item,
             quantity: *quantity,
-            region,
-            reference,
+            region: region.as_deref(),
+            reference: reference.as_deref(),
         })
     }
 
@@ -84,7 +85,10 @@ impl<'a> PlainCart<'a> {
         };
         let CartRole::Whole { request, ref lines } = **role else { return None };
         let tenant = name.tenant;
-        let buyer = buyer.filter(|_| referrals.is_empty())?;
+        if !referrals.is_empty() {
+            return None;
+        }
+        let buyer = buyer?;
         let own = PlainLine { item: name.item, quantity, region, reference };
         let lines = lines.iter().map(PlainLine::of).collect::<Option<_>>()?;
         Some(PlainCart {
@@ -102,18 +106,24 @@ impl<'a> PlainCart<'a> {
 
     /// Returns the placement without its options, and those options.
     pub fn split(self) -> (PlaceRef<'a>, PlaceOptions) {
-        let Self { tenant, buyer, key, own, ttl_ms, pay_within_ms, reacquire, request, lines } =
-            self;
-        let PlainLine { item, quantity, region, reference } = own;
-        let lines = lines.iter().map(PlainLine::owned).collect();
-        let cart = Some(Box::new(CartRole::Whole { request, lines }));
-        let name = NameRef { tenant, item };
-        let buyer = Some(buyer);
-        let options = PlaceOptions::none();
-        (
-            PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options },
-            PlaceOptions { cart, pay_within_ms, reacquire, ..PlaceOptions::default() },
-        )
+        let lines = self.lines.iter().map(PlainLine::owned).collect();
+        let place = PlaceRef {
+            name: NameRef { tenant: self.tenant, item: self.own.item },
+            region: self.own.region,
+            buyer: Some(self.buyer),
+            key: self.key,
+            quantity: self.own.quantity,
+            ttl_ms: self.ttl_ms,
+            reference: self.own.reference,
+            options: PlaceOptions::none(),
+        };
+        let options = PlaceOptions {
+            cart: Some(Box::new(CartRole::Whole { request: self.request, lines })),
+            pay_within_ms: self.pay_within_ms,
+            reacquire: self.reacquire,
+            ..PlaceOptions::default()
+        };
+        (place, options)
     }
 
     /// Appends the cart to a log entry. Returns false if it exceeds 64 KiB.
@@ -161,42 +171,32 @@ pub struct PlainHoldView<'a> {
 
 impl PlainHoldView<'_> {
     pub fn of(hold: &HoldView) -> PlainHoldView<'_> {
-        let HoldView { id, state, quantity, sold, placed_at, revision, .. } = *hold;
-        let item = &hold.name.item;
-        let region = &hold.region;
-        let reference = hold.reference.as_deref();
-        let note = hold.note.as_deref();
         PlainHoldView {
-            id,
-            item,
-            region,
-            state,
-            quantity,
-            sold,
-            placed_at,
-            revision,
-            reference,
-            note,
+            id: hold.id,
+            item: &hold.name.item,
+            region: &hold.region,
+            state: hold.state,
+            quantity: hold.quantity,
+            sold: hold.sold,
+            placed_at: hold.placed_at,
+            revision: hold.revision,
+            reference: hold.reference.as_deref(),
+            note: hold.note.as_deref(),
         }
     }
 
     fn of_line(line: &AttachedLine) -> PlainHoldView<'_> {
-        let AttachedLine { id, state, quantity, sold, placed_at, revision, .. } = *line;
-        let item = &line.item;
-        let region = &line.region;
-        let reference = line.reference.as_deref();
-        let note = line.note.as_deref();
         PlainHoldView {
-            id,
-            item,
-            region,
-            state,
-            quantity,
-            sold,
-            placed_at,
-            revision,
-            reference,
-            note,
+            id: line.id,
+            item: &line.item,
+            region: &line.region,
+            state: line.state,
+            quantity: line.quantity,
+            sold: line.sold,
+            placed_at: line.placed_at,
+            revision: line.revision,
+            reference: line.reference.as_deref(),
+            note: line.note.as_deref(),
         }
     }
 

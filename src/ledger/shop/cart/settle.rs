@@ -38,9 +38,16 @@ impl Ledger {
     ) -> Option<Answer> {
         let at = confirm.at;
         let now = self.now().0;
-        let is_next =
-            self.follows(Rule::LinesFollowInSameEntry) && self.context.carts.newly_owing.is_empty();
-        (is_next && confirm.parts.is_none() && self.context.takes_shortcuts()).then_some(())?;
+        if !self.follows(Rule::LinesFollowInSameEntry) {
+            return None;
+        }
+        // Holds are settled in the order in which they began to owe.
+        if !self.context.carts.newly_owing.is_empty() {
+            return None;
+        }
+        if confirm.parts.is_some() || !self.context.takes_shortcuts() {
+            return None;
+        }
         // The second write would drop the receipts of a nearly full record.
         let mut lines = self.open_lines(at, |cart| {
             cart.status_at(now) == RecordStatus::Held && cart.has_spare_receipts()
@@ -110,8 +117,11 @@ impl Ledger {
     }
 
     fn owes_returns_at(&self, at: RecordAddress) -> bool {
-        let record = || self.buckets.get(&at.bucket)?.record(at.slot, at.sequence);
-        self.context.carts.owing.contains_key(&at) && record().is_some_and(|it| it.owes_returns())
+        if !self.context.carts.owing.contains_key(&at) {
+            return false;
+        }
+        let Some(bucket) = self.buckets.get(&at.bucket) else { return false };
+        bucket.record(at.slot, at.sequence).is_some_and(|record| record.owes_returns())
     }
 
     pub(crate) fn has_all_lines(&self, cart: &CartPart) -> bool {
@@ -149,18 +159,19 @@ impl Ledger {
             buyer: record.buyer.unwrap_or_default().to_owned(),
             keys: LineKeys::of(&self.id_of(bucket, at.slot, at.sequence, record.placed_at)),
             is_sold: record.confirmed > 0,
-            finished: ended.written(record.parts).filter(|_| self.has_all_lines(&cart)),
+            finished: if self.has_all_lines(&cart) { ended.written(record.parts) } else { None },
             sites: cart.terms.sites,
             ended: LineAddresses::new(),
         })
     }
 
-    fn end_lines(&mut self, OpenLines { buyer, keys, sites, is_sold, ended, .. }: &mut OpenLines) {
+    fn end_lines(&mut self, lines: &mut OpenLines) {
+        let OpenLines { buyer, keys, sites, is_sold, ended, .. } = lines;
         let own = self.context.shard;
         for (number, site) in sites.iter().enumerate().filter(|(_, site)| site.shard == own) {
             let key = keys.nth(number);
-            let location = self.locate_line_key(*site, buyer, key);
-            if let Some(location) = location.filter(|it| !self.has_ended_at(*it)) {
+            let Some(location) = self.locate_line_key(*site, buyer, key) else { continue };
+            if !self.has_ended_at(location) {
                 ended.extend(self.end_line((buyer, key), location, *is_sold));
             }
         }
@@ -172,10 +183,11 @@ impl Ledger {
         let own = self.context.shard;
         let delivery = hold.owed_returns()?;
         self.spend_on_lines(delivery.lines.len())?;
-        let answers: Vec<_> = delivery
-            .messages()
-            .map(|(shard, it)| (shard == own).then(|| it.execute(self)))
-            .collect();
+        let mut answers = Vec::with_capacity(delivery.lines.len());
+        for (shard, command) in delivery.messages() {
+            let answer = if shard == own { Some(command.execute(self)) } else { None };
+            answers.push(answer);
+        }
         // Only the gate can recall a filed part, so the leader's duty must send its message.
         if answers.contains(&Some(Answer::Noted)) && self.is_filed_alone(&self.hold_at(at)?.record)
         {

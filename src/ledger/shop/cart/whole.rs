@@ -25,10 +25,11 @@ impl<'a> PlaceRef<'a> {
             Some(BundleRole::Cart { expansion, .. }) => Some(expansion),
             Some(BundleRole::Line { .. } | BundleRole::Part) | None => None,
         };
+        let is_order = self.order().is_some();
         NewLines {
             tenant: self.name.tenant,
             buyer: self.buyer,
-            reference: self.order().and(self.reference),
+            reference: if is_order { self.reference } else { None },
             lines: self.whole_lines(),
             first: 0,
             expansion,
@@ -57,13 +58,18 @@ impl Ledger {
         }
         self.plan_lines(cart.new_lines(), &mut terms, plan)?;
         self.plan_cart_role(cart, &CartRole::Cart(terms), item, plan)?;
-        cart.order().map_or(Ok(()), |_| check_size(&plan.parts))
+        if cart.order().is_some() {
+            check_size(&plan.parts)?;
+        }
+        Ok(())
     }
 
     #[inline(never)]
     pub(crate) fn place_whole(&mut self, cart: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
         let mut plan = self.check_place(cart, hashes);
-        if plan.as_ref().is_ok_and(|plan| self.sweep_for(plan.needs())) {
+        if let Ok(granted) = &plan
+            && self.sweep_for(granted.needs())
+        {
             plan = self.check_place(cart, hashes);
         }
         let mut plan = match plan {
@@ -72,10 +78,13 @@ impl Ledger {
         };
         if let Some(answer) = self.begin_payment(&plan) {
             return answer;
-        } else if cart.options.paid {
-            plan.needs().for_each(|need| self.cover_need(need));
         }
-        let inherited = plan.handover.as_mut().and_then(|it| it.reference.take());
+        if cart.options.paid {
+            for need in plan.needs() {
+                self.cover_need(need);
+            }
+        }
+        let inherited = plan.handover.as_mut().and_then(|handover| handover.reference.take());
         let cart = PlaceRef { reference: cart.reference.or(inherited.as_deref()), ..cart };
         let succession = plan.succession.clone();
         let location = plan.location;
@@ -113,21 +122,24 @@ impl Ledger {
         lines: &mut LineAddresses,
     ) -> Option<Answer> {
         let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
-        let gathered = self.is_gathered_at_once(cart, &plan).then_some((&parts, life_ms));
+        let is_gathered = self.is_gathered_at_once(cart, &plan);
+        let gathered = is_gathered.then_some((&parts, life_ms));
         let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
         let at = RecordAddress { bucket: plan.location.bucket, slot: plan.location.slot, sequence };
         let now = self.now().0;
         let id = self.id_of(self.buckets.get(&at.bucket)?, at.slot, at.sequence, now);
         let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(life_ms)) };
         self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, at| lines.push(at))?;
-        Some(match plan.inherited_life() {
-            None if gathered.is_some() => self.answer_at(at, false),
-            None => self.complete_cart(at, &parts, life_ms),
-            Some(life) => self.change_deadline(at, &parts, |record| {
+        if let Some(life) = plan.inherited_life() {
+            return Some(self.change_deadline(at, &parts, |record| {
                 record.expires_at = life.expires_at;
                 record.rules.hold.lifetime_ms_max =
                     link.latest.0.saturating_sub(life.held_since).min(life.longest_ms);
-            }),
-        })
+            }));
+        }
+        if is_gathered {
+            return Some(self.answer_at(at, false));
+        }
+        Some(self.complete_cart(at, &parts, life_ms))
     }
 }

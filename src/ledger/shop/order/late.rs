@@ -10,7 +10,7 @@ use super::typed::OrderRef;
 use crate::holds::hold::transitions::{HoldRef, Transition};
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::line_check::{Exemptions, LineClaim};
+use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
 use crate::shop::cart::{CartPart, LinePart};
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::Checked;
@@ -62,7 +62,7 @@ impl Ledger {
             let bucket = line.bucket.key;
             let of_bucket = late.units.entry(bucket).or_default();
             let of_region = units_by_region.entry((bucket, line.location.region)).or_default();
-            let taken_earlier = (*of_bucket, *of_region);
+            let taken_earlier = EarlierUnits { of_bucket: *of_bucket, of_region: *of_region };
             let plan = self
                 .check_line(LineClaim::Expired(line), taken_earlier, None, Exemptions::None)
                 .map_err(|answer| answer.of_line(number, &line.item.record.name.item))?;
