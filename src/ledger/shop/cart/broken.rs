@@ -62,16 +62,21 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
                     broken.extend(inspect(ledgers, &cart).map(|found| (cart.id, found)));
                 }
             } else if let Some(lost) =
-                lost_hold(ledgers, None, (tenant, part.cart.address().bucket), part.latest)
+                lost_hold(ledgers, None, tenant, part.cart.address().bucket, part.latest)
             {
-                let number = record.key.split_once(KEY_SEPARATOR).and_then(|it| it.1.parse().ok());
+                let number = record
+                    .key
+                    .split_once(KEY_SEPARATOR)
+                    .and_then(|(_, number)| number.parse().ok());
                 let orphans =
                     || BrokenCart { missing: vec![lost], ..BrokenCart::of(part.cart, &line) };
                 broken.entry(part.cart).or_insert_with(orphans).add(number, &line);
             }
         }
     }
-    broken.values_mut().for_each(|cart| cart.sold.sort_by_key(|hold| hold.line));
+    for cart in broken.values_mut() {
+        cart.sold.sort_by_key(|hold| hold.line);
+    }
     broken.into_values().collect()
 }
 
@@ -80,19 +85,20 @@ pub(crate) fn is_lost_line(ledgers: Shards<'_>, cart: &HoldView, line: &LineRef)
     let life_ms = cart.cart().map_or(0, |cart| cart.terms.life_ms);
     is_lost(
         ledgers,
-        (&cart.name.tenant, line.site.bucket),
+        &cart.name.tenant,
+        line.site.bucket,
         UnixMs(cart.placed_at.0.saturating_add(life_ms)),
     )
 }
 
-fn is_lost(ledgers: Shards<'_>, (tenant, bucket): (&str, BucketRef), latest: UnixMs) -> bool {
-    !ledgers.any(|it| {
-        let is_erased = it.context.shard == it.homes().of_item(tenant, bucket.home)
-            && bucket.item.0 < it.next_item;
+fn is_lost(ledgers: Shards<'_>, tenant: &str, bucket: BucketRef, latest: UnixMs) -> bool {
+    !ledgers.any(|ledger| {
+        let is_home = ledger.context.shard == ledger.homes().of_item(tenant, bucket.home);
+        let is_erased = is_home && bucket.item.0 < ledger.next_item;
         let is_deleted =
-            it.items.get(&bucket.item_ref()).map_or(is_erased, |item| item.record.retired);
-        let kept_until = latest.0.saturating_add(it.context.settings.receipt_retention_ms);
-        is_deleted || (it.buckets.contains_key(&bucket) && it.now().0 >= kept_until)
+            ledger.items.get(&bucket.item_ref()).map_or(is_erased, |item| item.record.retired);
+        let kept_until = latest.0.saturating_add(ledger.context.settings.receipt_retention_ms);
+        is_deleted || (ledger.buckets.contains_key(&bucket) && ledger.now().0 >= kept_until)
     })
 }
 
@@ -108,7 +114,8 @@ fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
             None => found.missing.extend(lost_hold(
                 ledgers,
                 Some(number),
-                (&cart.name.tenant, line.site.bucket),
+                &cart.name.tenant,
+                line.site.bucket,
                 latest,
             )),
         }
@@ -121,14 +128,16 @@ fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
 fn lost_hold(
     ledgers: &[Ledger],
     line: Option<usize>,
-    (tenant, bucket): (&str, BucketRef),
+    tenant: &str,
+    bucket: BucketRef,
     latest: UnixMs,
 ) -> Option<CartHold> {
-    is_lost(Shards::Offline(ledgers), (tenant, bucket), latest).then(|| {
-        let item = ledgers.iter().find_map(|ledger| ledger.items.get(&bucket.item_ref()));
-        let item = item.map(|item| item.record.name.stock_item().unwrap_or_default().to_owned());
-        CartHold { line, item, state: "lost", id: None, quantity: None }
-    })
+    if !is_lost(Shards::Offline(ledgers), tenant, bucket, latest) {
+        return None;
+    }
+    let item = ledgers.iter().find_map(|ledger| ledger.items.get(&bucket.item_ref()));
+    let item = item.map(|item| item.record.name.stock_item().unwrap_or_default().to_owned());
+    Some(CartHold { line, item, state: "lost", id: None, quantity: None })
 }
 
 impl BrokenCart {

@@ -103,9 +103,14 @@ impl Expansion {
     /// Returns the lines that were added for the bundle `of`, given the sites of all lines.
     pub(super) fn parts_of(&self, of: Option<u8>, sites: &[LineSite]) -> Vec<PartSite> {
         let first = sites.len().saturating_sub(self.lines.len());
-        let added = (0..=u8::MAX).zip(sites).skip(first).zip(&self.lines);
-        let own = added.filter(|(_, added)| added.of == of);
-        own.map(|((line, site), added)| PartSite { line, site: *site, each: added.each }).collect()
+        let added_sites = (0..=u8::MAX).zip(sites).skip(first);
+        let mut parts = Vec::new();
+        for ((line, site), added) in added_sites.zip(&self.lines) {
+            if added.of == of {
+                parts.push(PartSite { line, site: *site, each: added.each });
+            }
+        }
+        parts
     }
 }
 
@@ -148,8 +153,10 @@ impl BundleFacts {
         let SeenTotals { has_missed, .. } = parts.get().unwrap_or_default();
         let facts =
             BundleFacts { expansion, line, returns, distant, has_missed, ..BundleFacts::default() };
-        (facts != BundleFacts::default())
-            .then(|| Box::new(BundleFacts { came_back: record.parcel_totals(), ..facts }))
+        if facts == BundleFacts::default() {
+            return None;
+        }
+        Some(Box::new(BundleFacts { came_back: record.parcel_totals(), ..facts }))
     }
 
     /// Returns whether the hold is a line that was added for a bundle.
@@ -168,9 +175,11 @@ impl HoldView {
     }
 
     pub(crate) fn has_requested(&self, number: usize) -> bool {
-        let appended = number.checked_sub(self.placed_lines());
-        number < self.requested_lines()
-            || appended.and_then(|at| self.appended_lines().get(at)).is_some_and(|it| !it.is_part)
+        if number < self.requested_lines() {
+            return true;
+        }
+        let Some(at) = number.checked_sub(self.placed_lines()) else { return false };
+        self.appended_lines().get(at).is_some_and(|line| !line.is_part)
     }
 
     /// Returns the number of a cart's lines that its placement named.
@@ -194,8 +203,9 @@ impl HoldView {
 
     /// Returns a cart's lines that were added for its own item, or for the line `of`.
     pub fn parts_of(&self, of: Option<u8>) -> Vec<PartSite> {
-        let cart = self.expansion().zip(self.cart());
-        cart.map(|(added, cart)| added.parts_of(of, &cart.terms.sites)).unwrap_or_default()
+        let Some(expansion) = self.expansion() else { return Vec::new() };
+        let Some(cart) = self.cart() else { return Vec::new() };
+        expansion.parts_of(of, &cart.terms.sites)
     }
 }
 
@@ -325,13 +335,17 @@ impl Ledger {
             require((1..=PART_UNITS_MAX).contains(quantity), &field, rule)?;
         }
         require(settings.waiting.is_none(), "waiting", "cannot be used with `includes`")?;
-        let Some((key, item)) = existing.filter(|_| !was_bundle) else { return Ok(()) };
+        if was_bundle {
+            return Ok(());
+        }
+        let Some((key, item)) = existing else { return Ok(()) };
         // The home shard does not know the holds of the other shards.
         let rule = "cannot be added to an item of several buckets: create the item with it";
         require(item.record.layout.len() == 1, "includes", rule)?;
-        let is_unused =
-            self.buckets_of(key).all(|it| (it.live(self.now().0), it.stock.sold()) == (0, 0))
-                && self.context.waiting.totals(first_bucket(key)).units == 0;
+        let now = self.now().0;
+        let has_holds =
+            self.buckets_of(key).any(|bucket| bucket.live(now) != 0 || bucket.stock.sold() != 0);
+        let is_unused = !has_holds && self.context.waiting.totals(first_bucket(key)).units == 0;
         require(is_unused, "includes", "cannot be added while units are held, sold or waited for")
     }
 

@@ -7,23 +7,27 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
+use super::{BundleRole, CartPart, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
 use crate::collect::CollectTree;
 use crate::format::page::value;
 use crate::planted::{Fault, planted};
 use crate::shop::order::placement::{CartLimits, OrderHash};
 use crate::shop::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::{
-    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, MoveLine, Place,
+    Answer, BucketId, Command, Gathered, HoldId, HoldState, HoldView, ItemName, MoveLine, Place,
     PlaceOptions, PlaceRef, Refusal, UnixMs,
 };
 
 impl Place {
     /// Returns this placement as a step of a cart.
-    fn command(&self, key: &str, role: CartRole) -> Command {
+    fn in_role(&self, key: &str, role: CartRole) -> Place {
         let mut place = PlaceRef { key, ..self.borrowed() }.owned();
         place.options.cart = Some(Box::new(role));
-        Command::Place(place)
+        place
+    }
+
+    fn command(&self, key: &str, role: CartRole) -> Command {
+        Command::Place(self.in_role(key, role))
     }
 
     /// Returns a command that takes nothing, and is refused if this line would be.
@@ -182,17 +186,32 @@ impl CartOutcome {
             HoldConfirmed { hold } | HoldExpired { hold } | HoldReleased { hold },
         ) = answer
         {
-            return match hold.attached_lines() {
-                Some(lines) => Some(CartOutcome::Gathered { cart: hold, lines }),
-                None => (!hold.is_gathering()).then_some(CartOutcome::Known(hold)),
-            };
+            if let Some(lines) = hold.attached_lines() {
+                return Some(CartOutcome::Gathered { cart: hold, lines });
+            }
+            if hold.is_gathering() {
+                return None;
+            }
+            return Some(CartOutcome::Known(hold));
         }
         let Answer::Refused(refusal) = answer else { return None };
         if let Refusal::Line { line, why, .. } = refusal {
             return Some(CartOutcome::LineRefused { refused: (line, *why), cart: None });
         }
-        (refusal != Refusal::NotLocal).then_some(CartOutcome::Refused(refusal))
+        if refusal == Refusal::NotLocal {
+            return None;
+        }
+        Some(CartOutcome::Refused(refusal))
     }
+}
+
+/// A line that a cart or a bundle still expects in a dormant bucket.
+struct OutdatedSite {
+    /// The number of the bundle's line, or `None` for the cart.
+    bundle: Option<usize>,
+    /// The cart or the bundle.
+    hold: HoldId,
+    line: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -267,9 +286,9 @@ impl<'a> CartDriver<'a> {
     }
 
     fn pending_for(&self, cart: &HoldView) -> Vec<(CartStep, Command)> {
-        if let Some((of, hold, line)) = self.outdated_site(cart) {
+        if let Some(OutdatedSite { bundle, hold, line }) = self.outdated_site(cart) {
             let moved = MoveLine { hold, tenant: cart.name.tenant.clone(), line };
-            return vec![(CartStep::Move(of), Command::MoveLine(moved))];
+            return vec![(CartStep::Move(bundle), Command::MoveLine(moved))];
         }
         let has_all = self.lines.iter().all(Option::is_some);
         if has_all || self.survey.refused.is_some() {
@@ -277,41 +296,49 @@ impl<'a> CartDriver<'a> {
             return vec![(CartStep::Decision, Command::Gathered(decision))];
         }
         // The stored terms count: step 5 goes to their buckets.
-        let CartTerms { life_ms, sites, .. } =
-            cart.cart().map(|it| it.terms.clone()).unwrap_or_default();
-        let latest = UnixMs(cart.placed_at.0.saturating_add(life_ms));
-        let part = LinePart { cart: cart.id, latest };
-        let missing = self.turns.iter().filter(|at| self.lines[**at].is_none());
-        let command = |&at: &usize| {
-            let role = CartRole::Line { part, bucket: sites.get(at)?.bucket, life_ms };
-            let mut command = self.order.lines[at].command(&line_key(&cart.id, at), role);
-            if let Command::Place(place) = &mut command
-                && let Some(BundleRole::Line { parts, .. }) = place.options.bundle.as_deref_mut()
-            {
-                *parts = cart.parts_of(Some(u8::try_from(at).ok()?));
-            }
-            if let Command::Place(Place { reference, options, .. }) = &mut command
-                && cart.is_order()
-            {
-                *reference = reference.take().or_else(|| cart.reference.clone());
-                options.renews = cart.facts.as_ref()?.renews.map(Box::new);
-            }
-            Some((CartStep::Line(at), command))
-        };
-        missing.filter_map(command).collect()
+        let Some(CartPart { terms, .. }) = cart.cart() else { return Vec::new() };
+        let missing = self.turns.iter().copied().filter(|at| self.lines[*at].is_none());
+        missing
+            .filter_map(|at| Some((CartStep::Line(at), self.line_command(cart, terms, at)?)))
+            .collect()
     }
 
-    /// Returns the cart or a bundle, and a line that it still expects in a dormant bucket.
-    fn outdated_site(&self, cart: &HoldView) -> Option<(Option<usize>, HoldId, usize)> {
-        let of_bundle = |(at, line): (usize, &Option<HoldView>)| {
-            let bundle = line.as_ref().filter(|_| self.survey.refused.is_none())?;
-            let mut parts =
-                bundle.bundle_parts().into_iter().filter(|it| it.site.bucket.bucket.0 != 0);
-            let part = parts.find(|it| cart.sites().nth(it.line.into()) != Some(it.site))?;
-            Some((Some(at), bundle.id, part.line.into()))
-        };
-        let of_cart = self.referred.map(|line| (None, cart.id, line));
-        of_cart.or_else(|| self.lines.iter().enumerate().find_map(of_bundle))
+    /// Returns the command of step 2 for the line with the number `at`.
+    fn line_command(&self, cart: &HoldView, terms: &CartTerms, at: usize) -> Option<Command> {
+        let life_ms = terms.life_ms;
+        let latest = UnixMs(cart.placed_at.0.saturating_add(life_ms));
+        let part = LinePart { cart: cart.id, latest };
+        let role = CartRole::Line { part, bucket: terms.sites.get(at)?.bucket, life_ms };
+        let mut place = self.order.lines[at].in_role(&line_key(&cart.id, at), role);
+        if let Some(BundleRole::Line { parts, .. }) = place.options.bundle.as_deref_mut() {
+            *parts = cart.parts_of(Some(u8::try_from(at).ok()?));
+        }
+        if cart.is_order() {
+            place.reference = place.reference.or_else(|| cart.reference.clone());
+            place.options.renews = cart.facts.as_ref()?.renews.map(Box::new);
+        }
+        Some(Command::Place(place))
+    }
+
+    /// Returns the next line that must be moved, the cart's before those of its bundles.
+    fn outdated_site(&self, cart: &HoldView) -> Option<OutdatedSite> {
+        if let Some(line) = self.referred {
+            return Some(OutdatedSite { bundle: None, hold: cart.id, line });
+        }
+        if self.survey.refused.is_some() {
+            return None;
+        }
+        for (at, bundle) in self.lines.iter().enumerate() {
+            let Some(bundle) = bundle else { continue };
+            for part in bundle.bundle_parts() {
+                let line = usize::from(part.line);
+                let is_in_first_bucket = part.site.bucket.bucket == BucketId(0);
+                if !is_in_first_bucket && cart.sites().nth(line) != Some(part.site) {
+                    return Some(OutdatedSite { bundle: Some(at), hold: bundle.id, line });
+                }
+            }
+        }
+        None
     }
 
     /// Takes the answer to a pending command. Returns the outcome if the attempt is over.
@@ -331,7 +358,8 @@ impl<'a> CartDriver<'a> {
                 if !hold.is_gathering() {
                     return Some(CartOutcome::Known(hold));
                 }
-                (self.cart, self.referred) = (Some(hold), None);
+                self.cart = Some(hold);
+                self.referred = None;
             }
             CartStep::Line(at) if matches!(answer, Answer::Refused(Refusal::Referred(_))) => {
                 self.referred = Some(at);
@@ -351,14 +379,16 @@ impl<'a> CartDriver<'a> {
     /// Keeps the first definite refusal. A line whose shard has a late clock is asked again.
     fn note_refusal(&mut self, at: usize, answer: Answer) {
         let Answer::Refused(refusal) = answer else { return };
+        if matches!(refusal, Refusal::NotOwner | Refusal::Referred(_)) {
+            return;
+        }
         let now = self.cart.as_ref().map_or(self.survey.open_by, |cart| cart.now);
         let is_early =
             matches!(refusal, Refusal::SaleNotOpen { opens_at: Some(opens), .. } if opens <= now);
-        if !matches!(refusal, Refusal::NotOwner | Refusal::Referred(_))
-            && (!is_early || planted(Fault::EarlyLineRefused))
-        {
-            self.survey.refused.get_or_insert((at, refusal));
+        if is_early && !planted(Fault::EarlyLineRefused) {
+            return;
         }
+        self.survey.refused.get_or_insert((at, refusal));
     }
 
     fn line_refused(&mut self, cart: Option<Box<HoldView>>) -> Option<CartOutcome> {
@@ -388,18 +418,21 @@ impl<'a> CartDriver<'a> {
             if !self.order.is_expanded_as(&hold) && !planted(Fault::ResumesOtherParts) {
                 return Some(CartOutcome::OtherParts(hold));
             }
-            (self.cart, self.survey.refused) = (Some(hold), None);
-            None
-        } else if let Answer::Refused(Refusal::Renewable { hold }) = answer {
-            self.not_renewed(hold)
-        } else if let Answer::Refused(refusal) = answer {
-            Some(CartOutcome::Refused(refusal))
-        } else if self.order.lines.is_empty() {
-            // The item was a bundle when the placement was first sent, and is none now.
-            Some(CartOutcome::Refused(Refusal::Unexpanded { includes: Vec::new() }))
-        } else {
-            self.line_refused(None)
+            self.cart = Some(hold);
+            self.survey.refused = None;
+            return None;
         }
+        if let Answer::Refused(Refusal::Renewable { hold }) = answer {
+            return self.not_renewed(hold);
+        }
+        if let Answer::Refused(refusal) = answer {
+            return Some(CartOutcome::Refused(refusal));
+        }
+        if self.order.lines.is_empty() {
+            // The item was a bundle when the placement was first sent, and is none now.
+            return Some(CartOutcome::Refused(Refusal::Unexpanded { includes: Vec::new() }));
+        }
+        self.line_refused(None)
     }
 
     fn decided(&mut self, answer: Answer) -> Option<CartOutcome> {

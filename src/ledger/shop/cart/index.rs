@@ -138,15 +138,17 @@ impl Ledger {
 
     /// Returns the view of a record, unless it is a voided key.
     pub(crate) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
-        let RecordAddress { bucket: key, slot, sequence } = at;
-        let item = self.items.get(&key.item_ref())?;
-        let bucket = self.buckets.get(&key)?;
+        let item = self.items.get(&at.bucket.item_ref())?;
+        let bucket = self.buckets.get(&at.bucket)?;
         if self.context.unanswered {
-            return (bucket.status(slot, sequence)? != RecordStatus::Voided).then(Box::default);
+            return (bucket.status(at.slot, at.sequence)? != RecordStatus::Voided)
+                .then(Box::default);
         }
-        let record =
-            bucket.record(slot, sequence).filter(|it| it.status != RecordStatus::Voided)?;
-        Some(self.view(item, bucket, slot, sequence, &record))
+        let record = bucket.record(at.slot, at.sequence)?;
+        if record.status == RecordStatus::Voided {
+            return None;
+        }
+        Some(self.view(item, bucket, at.slot, at.sequence, &record))
     }
 
     /// Iterates over the holds that owe lines an end or a return, from the one behind `after`.

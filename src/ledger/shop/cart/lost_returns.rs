@@ -30,7 +30,7 @@ pub fn reconcile_totals(ledgers: &mut [Ledger]) -> Vec<(HoldView, u64)> {
     let lines = find(ledgers, |record| record.parts.has::<SeenTotals>()).into_iter();
     let lost = lines.filter_map(|(shard, at)| raise_head(ledgers, shard, at)).collect();
     for (shard, at) in find(ledgers, |record| record.parts.has::<DistantLines>()) {
-        deliver(ledgers, (shard, at), HoldView::all_totals);
+        deliver(ledgers, shard, at, HoldView::all_totals);
     }
     lost
 }
@@ -59,7 +59,7 @@ pub fn reconcile_returns(ledgers: &mut [Ledger]) -> Vec<LostReturn> {
     // A cart's delivery may give one of its lines a return to pass on.
     for _ in 0..2 {
         for (shard, at) in find(ledgers, |record| record.parts.has::<ReturnDebt>()) {
-            deliver(ledgers, (shard, at), HoldView::all_returns);
+            deliver(ledgers, shard, at, HoldView::all_returns);
         }
     }
     lost
@@ -67,9 +67,15 @@ pub fn reconcile_returns(ledgers: &mut [Ledger]) -> Vec<LostReturn> {
 
 /// Returns the shard and the address of each sold or returned record of some kind.
 fn find(ledgers: &[Ledger], is_wanted: fn(&HoldRecord<'_>) -> bool) -> Vec<(usize, RecordAddress)> {
-    let shards = ledgers.iter().enumerate();
-    let records = shards.flat_map(|(shard, it)| it.sold_records().map(move |it| (shard, it)));
-    records.filter(|(_, (_, record))| is_wanted(record)).map(|(shard, it)| (shard, it.0)).collect()
+    let mut found = Vec::new();
+    for (shard, ledger) in ledgers.iter().enumerate() {
+        for (at, record) in ledger.sold_records() {
+            if is_wanted(&record) {
+                found.push((shard, at));
+            }
+        }
+    }
+    found
 }
 
 fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<LostReturn> {
@@ -102,7 +108,10 @@ fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Optio
             }));
         }
     }
-    let after = *ledgers[shard].view_at(at).filter(|after| lost_units > 0 && after.sold > 0)?;
+    let after = *ledgers[shard].view_at(at)?;
+    if lost_units == 0 || after.sold == 0 {
+        return None;
+    }
     Some(LostReturn { units: lost_units, is_repeated: after.sold < hold.sold, hold: after })
 }
 
@@ -116,20 +125,25 @@ fn seen_by(
     let ledger = ledgers.get(usize::from(part.site.shard.0))?;
     let record = ledger.line_hold(&bundle.line_of(part))?.record;
     let Some(BundleLine::Part(unshipped)) = record.parts.get() else { return None };
-    let seen = match after_shipment {
+    let mut seen = unshipped;
+    if after_shipment {
         // Only an orphan has receipts. Its parcel proves nothing about the other parts.
-        true if record.operations.len() > 0 => return None,
+        if record.operations.len() > 0 {
+            return None;
+        }
         // Such a part restocks the units that its bundle has written off.
-        true if bundle.ships() && !record.ships() => return None,
-        true => record.parcel_totals(),
-        false => unshipped,
-    };
+        if bundle.ships() && !record.ships() {
+            return None;
+        }
+        seen = record.parcel_totals();
+    }
     Some(seen.scaled(part.each, |units, each| units.checked_div(each).unwrap_or(0)))
 }
 
 fn deliver(
     ledgers: &mut [Ledger],
-    (shard, at): (usize, RecordAddress),
+    shard: usize,
+    at: RecordAddress,
     delivery_of: fn(&HoldView) -> Option<ReturnDelivery>,
 ) -> Option<()> {
     let delivery = delivery_of(&*ledgers[shard].view_at(at)?)?;

@@ -212,7 +212,8 @@ pub(crate) fn line_key(cart: &HoldId, number: usize) -> String {
 }
 
 pub(crate) fn line_number(key: &str) -> Option<u8> {
-    key.split_once(KEY_SEPARATOR)?.1.parse().ok()
+    let (_, number) = key.split_once(KEY_SEPARATOR)?;
+    number.parse().ok()
 }
 
 /// Returns whether `key` has the form of a line's key.
@@ -280,8 +281,10 @@ impl HoldView {
     /// Returns the number of each of a cart's remaining `lines`. A bucket's lines go together.
     pub fn numbers_of(&self, lines: &[HoldView]) -> Vec<usize> {
         let mut sites = self.sites().enumerate();
-        let number = |&HoldView { id: HoldId { home, item, bucket, .. }, .. }| {
-            Some(sites.find(|(_, site)| site.bucket == BucketRef { home, item, bucket })?.0)
+        let number = |line: &HoldView| {
+            let bucket = line.id.address().bucket;
+            let (number, _) = sites.find(|(_, site)| site.bucket == bucket)?;
+            Some(number)
         };
         lines.iter().map_while(number).collect()
     }
@@ -302,7 +305,10 @@ impl HoldView {
 
     /// As [`HoldView::sells_lines`], for a cart whose lines have not all acknowledged its end.
     pub fn owed_end(&self) -> Option<bool> {
-        self.cart().filter(|cart| !cart.lines_ended).and_then(|_| self.sells_lines())
+        if self.cart()?.lines_ended {
+            return None;
+        }
+        self.sells_lines()
     }
 
     /// Returns the command of step 6 for a cart on `shard`.
@@ -313,7 +319,8 @@ impl HoldView {
 
 impl LineRef {
     pub(crate) fn cart(&self) -> Option<HoldId> {
-        self.key.split_once(KEY_SEPARATOR)?.0.parse().ok()
+        let (cart, _) = self.key.split_once(KEY_SEPARATOR)?;
+        cart.parse().ok()
     }
 
     /// Returns the command that reads the line.

@@ -86,10 +86,8 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ca
     let are_held = lines.iter().all(|line| line.state == HoldState::Held);
     if are_held && is_gathered && is_complete {
         return None;
-    } else if are_held
-        && own.head_at(at).is_some()
-        && own.follows(Rule::RecoveryExpiresIncompleteOrder)
-    {
+    }
+    if are_held && own.head_at(at).is_some() && own.follows(Rule::RecoveryExpiresIncompleteOrder) {
         return Some(CartEnding::Expiry);
     }
     let is_sold = |hold: &HoldView| matches!(hold.state, HoldState::Sold | HoldState::Returned);
@@ -97,14 +95,13 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ca
     let tenant = cart.name.tenant.clone();
     let key = RECOVERY_NOTE.to_owned();
     let note = Some(key.clone());
-    Some(CartEnding::Commands(if lines.iter().any(|line| is_sold(line)) {
-        let gathered =
-            Command::Gathered(Gathered { cart: hold, tenant: tenant.clone(), has_all: true });
-        let confirm = Confirm { hold, tenant, key, reference: note, ..Confirm::default() };
-        vec![gathered, Command::Confirm(confirm)]
-    } else {
-        vec![Command::Release(Release { hold, tenant, key, reason: note })]
-    }))
+    if !lines.iter().any(|line| is_sold(line)) {
+        let release = Release { hold, tenant, key, reason: note };
+        return Some(CartEnding::Commands(vec![Command::Release(release)]));
+    }
+    let gathered = Gathered { cart: hold, tenant: tenant.clone(), has_all: true };
+    let confirm = Confirm { hold, tenant, key, reference: note, ..Confirm::default() };
+    Some(CartEnding::Commands(vec![Command::Gathered(gathered), Command::Confirm(confirm)]))
 }
 
 /// `sold` has the carts with a sold line, which proves the sale whatever is left of the cart.
@@ -129,18 +126,14 @@ impl Ledger {
         keys.dedup();
         let buckets = keys.iter().filter_map(|key| self.buckets.get(key));
         let records = buckets.flat_map(|bucket| bucket.records());
-        records.filter(|(_, it)| CartShare::of(it) != CartShare::default()).map(|it| it.0).collect()
+        let unfinished =
+            records.filter(|(_, record)| CartShare::of(record) != CartShare::default());
+        unfinished.map(|(at, _)| at).collect()
     }
 
     fn cart_of_line(&self, at: RecordAddress) -> Option<HoldId> {
-        Some(
-            self.buckets
-                .get(&at.bucket)?
-                .record(at.slot, at.sequence)?
-                .parts
-                .get::<LinePart>()?
-                .cart,
-        )
+        let record = self.buckets.get(&at.bucket)?.record(at.slot, at.sequence)?;
+        Some(record.parts.get::<LinePart>()?.cart)
     }
 
     fn apply_now(&mut self, commands: Vec<Command>) -> Vec<Answer> {

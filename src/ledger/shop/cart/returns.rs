@@ -45,7 +45,8 @@ impl ReturnTotals {
 
     /// Iterates over the totals above zero, each with whether it is written off.
     pub(crate) fn by_write_off(self) -> impl Iterator<Item = (u64, bool)> {
-        [(self.written_off, true), (self.restocked, false)].into_iter().filter(|it| it.0 > 0)
+        let totals = [(self.written_off, true), (self.restocked, false)];
+        totals.into_iter().filter(|(units, _)| *units > 0)
     }
 
     /// Combines each total with its counterpart.
@@ -93,13 +94,11 @@ impl BundleFacts {
 
     /// Returns the numbers of the lines that have kept units which they were to return.
     pub fn stayed_sold(&self) -> Vec<usize> {
-        let of_change = self.distant.as_ref().map(|lines| lines.missed);
-        self.returns
-            .map(|debt| debt.stayed_sold)
-            .or(of_change)
-            .unwrap_or_default()
-            .lines()
-            .collect()
+        if let Some(debt) = self.returns {
+            return debt.stayed_sold.lines().collect();
+        }
+        let Some(distant) = &self.distant else { return Vec::new() };
+        distant.missed.lines().collect()
     }
 }
 
@@ -137,9 +136,11 @@ impl HoldRecord<'_> {
         if options.lines && self.has_requested_lines() {
             owed.whole = owed.whole.or(Some(options.write_off));
         }
-        let is_new =
-            owed != before.owed || ((is_bundle || options.lines) && options.after_shipment);
-        is_new.then_some(ReturnDebt { owed, is_delivered: false, ..before })
+        let passes_on_parcel = options.after_shipment && (is_bundle || options.lines);
+        if owed == before.owed && !passes_on_parcel {
+            return None;
+        }
+        Some(ReturnDebt { owed, is_delivered: false, ..before })
     }
 
     /// Refuses a return that only the line's bundle or cart can make.
@@ -201,9 +202,11 @@ impl HoldView {
     pub fn may_be_sold(&self, lines: Option<&[HoldView]>) -> bool {
         let Some(lines) = lines else { return true };
         // An unshipped part stays sold only for a write-off that its item cannot make.
-        let is_sold = |line: &HoldView| match line.is_part() {
-            true => line.sold > line.unshipped(),
-            false => line.state == HoldState::Sold || line.is_exchanged(),
+        let is_sold = |line: &HoldView| {
+            if line.is_part() {
+                return line.sold > line.unshipped();
+            }
+            line.state == HoldState::Sold || line.is_exchanged()
         };
         // A line's item may forget its sales before the cart's does.
         let lacks_line = lines.iter().filter(|it| !it.is_part()).count() < self.requested_lines();
@@ -219,25 +222,30 @@ impl HoldView {
         if facts.distant.as_ref().is_some_and(|lines| lines.is_owed) {
             return self.all_totals();
         }
-        facts.is_returning().then(|| self.all_returns())?
+        if !facts.is_returning() {
+            return None;
+        }
+        self.all_returns()
     }
 
     /// Returns the delivery of an order's totals to its distant lines.
     pub(super) fn all_totals(&self) -> Option<ReturnDelivery> {
         let DistantLines { round, totals, .. } = self.bundle()?.distant.as_ref()?;
         let all = self.lines();
-        let message = |&(at, totals): &(usize, _)| {
-            Some((
-                at,
-                ReturnLine { of_order: Some(totals), ..ReturnLine::of(all.get(at)?.clone()) },
-            ))
-        };
-        let lines = totals.iter().filter_map(message).collect();
-        let round = Some(*round);
-        let hold = self.id;
-        let tenant = self.name.tenant.clone();
-        let owed = OwedReturns::default();
-        Some(ReturnDelivery { lines, hold, tenant, owed, came_back: 0, round })
+        let mut lines = Vec::new();
+        for &(number, totals) in totals {
+            let Some(line) = all.get(number) else { continue };
+            let message = ReturnLine { of_order: Some(totals), ..ReturnLine::of(line.clone()) };
+            lines.push((number, message));
+        }
+        Some(ReturnDelivery {
+            lines,
+            hold: self.id,
+            tenant: self.name.tenant.clone(),
+            owed: OwedReturns::default(),
+            came_back: 0,
+            round: Some(*round),
+        })
     }
 
     /// Returns the delivery of all returns that the hold has ever passed on.
@@ -247,31 +255,48 @@ impl HoldView {
         let mut lines = Vec::new();
         if let Some(is_written_off) = owed.whole {
             let totals = ReturnTotals::of(u64::MAX, is_written_off);
-            let requested =
-                self.lines().into_iter().enumerate().filter(|it| self.has_requested(it.0));
             let mut parcels = PartParcels::default();
             if !self.has_own_units() {
                 parcels.came_back = came_back.scaled(u64::MAX, u64::saturating_mul);
             }
-            lines
-                .extend(requested.map(|(at, line)| {
-                    (at, ReturnLine { totals, parcels, ..ReturnLine::of(line) })
-                }));
+            for (number, line) in self.lines().into_iter().enumerate() {
+                if self.has_requested(number) {
+                    lines.push((number, ReturnLine { totals, parcels, ..ReturnLine::of(line) }));
+                }
+            }
         }
+        if owed.own.units() > 0 || came_back.units() > 0 {
+            for part in self.bundle_parts() {
+                lines.push((usize::from(part.line), self.return_of_part(part, owed, came_back)));
+            }
+        }
+        Some(ReturnDelivery {
+            lines,
+            hold: self.id,
+            tenant: self.name.tenant.clone(),
+            owed,
+            came_back: came_back.units(),
+            round: None,
+        })
+    }
+
+    /// Returns the message that gives one part its share of this bundle's returns.
+    fn return_of_part(
+        &self,
+        part: PartSite,
+        owed: OwedReturns,
+        came_back: ReturnTotals,
+    ) -> ReturnLine {
         let shipped = if came_back.units() > 0 { self.shipped().max(came_back.units()) } else { 0 };
-        for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0 || shipped > 0)
-        {
-            let [totals, came_back] =
-                [owed.own, came_back].map(|it| it.scaled(part.each, u64::saturating_mul));
-            let parcels = PartParcels { shipped: shipped.saturating_mul(part.each), came_back };
-            let empty = ReturnLine::of(self.line_of(part));
-            let message =
-                ReturnLine { totals, parcels, bundle_never_ships: !self.ships(), ..empty };
-            lines.push((usize::from(part.line), message));
+        ReturnLine {
+            totals: owed.own.scaled(part.each, u64::saturating_mul),
+            parcels: PartParcels {
+                shipped: shipped.saturating_mul(part.each),
+                came_back: came_back.scaled(part.each, u64::saturating_mul),
+            },
+            bundle_never_ships: !self.ships(),
+            ..ReturnLine::of(self.line_of(part))
         }
-        let tenant = self.name.tenant.clone();
-        let came_back = came_back.units();
-        Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back, round: None })
     }
 
     /// Identifies the line that holds one of this hold's [`HoldView::bundle_parts`].

@@ -15,10 +15,19 @@ use crate::{
     Answer, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef, RecordAddress, Refusal, UnixMs,
 };
 
+/// The times from now to a new cart's deadlines, in ms.
+struct CartLife {
+    /// To its first deadline.
+    ttl_ms: u64,
+    /// To the latest one that it can get.
+    life_ms: u64,
+}
+
 impl HoldRecord<'_> {
     pub(crate) fn sell_all(&mut self) {
         self.status = RecordStatus::Sold;
-        (self.sold, self.confirmed) = (self.quantity, self.quantity);
+        self.sold = self.quantity;
+        self.confirmed = self.quantity;
     }
 
     /// Refuses a retry whose lines differ from those of the first request.
@@ -86,7 +95,7 @@ impl Ledger {
                 return invalid("lines", "must have 1 to 32 elements");
             }
             CartRole::Cart(terms) => {
-                let (ttl_ms, life_ms) = self.life_of_cart(place, terms, item, plan);
+                let CartLife { ttl_ms, life_ms } = self.life_of_cart(place, terms, item, plan);
                 if ttl_ms > life_ms {
                     let rule = format!("must be at most {life_ms}, a line's max_lifetime_ms");
                     return invalid("ttl_ms", &rule);
@@ -110,33 +119,38 @@ impl Ledger {
         if !item.ships() {
             plan.parts.set(&NeverShips);
         }
-        place
-            .options
-            .bundle
-            .as_ref()
-            .map_or(Ok(()), |bundle| bundle.add_part(role, &mut plan.parts))
+        if let Some(bundle) = &place.options.bundle {
+            bundle.add_part(role, &mut plan.parts)?;
+        }
+        Ok(())
     }
 
-    /// Returns the times from now to a new cart's deadline and to its latest one, in ms.
     fn life_of_cart(
         &self,
         cart: PlaceRef<'_>,
         terms: &CartTerms,
         item: &StoredItem,
         plan: &PlacePlan,
-    ) -> (u64, u64) {
+    ) -> CartLife {
         let rules = item.rules.hold;
         let now = self.now().0;
         if let Some(life) = plan.inherited_life() {
             let latest = life.held_since.saturating_add(life.longest_ms.min(terms.life_ms));
             let latest = if life.is_lengthened() { life.expires_at } else { latest };
-            return (life.expires_at.saturating_sub(now), latest.saturating_sub(now));
+            return CartLife {
+                ttl_ms: life.expires_at.saturating_sub(now),
+                life_ms: latest.saturating_sub(now),
+            };
         }
         let life_ms = terms.life_ms.min(rules.lifetime_ms_max);
         // A book needs no set-up, so its default must suit every item.
-        let default_ms = cart.order().map_or(rules.ttl_ms, |_| rules.ttl_ms.min(life_ms));
-        let ttl_ms = cart.ttl_ms.unwrap_or(default_ms);
-        (if cart.options.renews.is_some() { ttl_ms.min(life_ms) } else { ttl_ms }, life_ms)
+        let default_ms =
+            if cart.order().is_some() { rules.ttl_ms.min(life_ms) } else { rules.ttl_ms };
+        let mut ttl_ms = cart.ttl_ms.unwrap_or(default_ms);
+        if cart.options.renews.is_some() {
+            ttl_ms = ttl_ms.min(life_ms);
+        }
+        CartLife { ttl_ms, life_ms }
     }
 
     /// Refuses an operation that would separate a cart from its lines.
