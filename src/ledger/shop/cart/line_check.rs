@@ -51,7 +51,7 @@ pub(crate) enum Exemptions {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EarlierUnits {
     pub(crate) of_bucket: u64,
-    /// Those for the line's region. They are fewer than `of_bucket` only after a collapse.
+    /// The units for the line's region, which are fewer than `of_bucket` only after a collapse.
     pub(crate) of_region: u64,
 }
 
