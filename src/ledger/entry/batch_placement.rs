@@ -6,12 +6,14 @@
 
 use std::sync::Arc;
 
+use super::slot_order::RunPosition;
 use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::bucket::{Bucket, Contribution, HOUR_MS, PlaceInRegion};
 use crate::holds::hold::buyer_limit::check_limit;
 use crate::holds::hold::grant::new_hold;
 use crate::holds::hold::id::Tagger;
+use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::record::encoding::RecordTemplate;
 use crate::planted::{Fault, planted};
@@ -21,6 +23,7 @@ use crate::{
     Precheck, Prefetched, QUANTITY_MAX, Rule, UnixMs, validate,
 };
 
+/// The most placements in one run. An index into a run must fit a `u16`.
 const RUN_MAX: usize = 1_024;
 
 /// Collects an entry's answers in order, or discards them if no caller waits.
@@ -89,6 +92,7 @@ impl<'a> RunMember<'a> {
     }
 }
 
+/// The terms that the placements of a run share, and the run's totals.
 struct PlacementRun<'a> {
     first: PlaceRef<'a>,
     bucket: BucketRef,
@@ -109,6 +113,13 @@ struct PlacementRun<'a> {
     holds: u64,
 }
 
+/// The buyer's limit, for a placement that the fast path can grant.
+enum Allowance {
+    Unlimited,
+    /// The units that the buyer may still take.
+    Left(u64),
+}
+
 #[doc(hidden)]
 impl Ledger {
     /// Returns how many holds the fast path has made since the ledger was loaded.
@@ -127,25 +138,28 @@ impl Ledger {
             self.hash_all((at..until).map(|at| batch.placing(at)), &mut prefetched);
             let mut prefetched = &prefetched[..];
             while at < until {
-                let sold = self.place_run(batch, at, prefetched, &mut members, answers);
-                (at, prefetched) = (at.saturating_add(sold), &prefetched[sold..]);
-                let Some((own, rest)) = prefetched.split_first() else { break };
+                let run_length = self.place_run(batch, at, prefetched, &mut members, answers);
+                at = at.saturating_add(run_length);
+                prefetched = &prefetched[run_length..];
+                let Some((Prefetched(hashes), rest)) = prefetched.split_first() else { break };
                 if let Some(place) = batch.placing(at) {
-                    if at >= warm_until && sold == 0 && !rest.is_empty() {
+                    // Placements that form no run are probably on different items.
+                    if at >= warm_until && run_length == 0 && !rest.is_empty() {
                         warm_until = at.saturating_add(PREFETCH_MAX);
                         let ahead = (at..warm_until).zip(prefetched);
-                        self.prefetch_items(ahead.filter_map(|(at, own)| {
-                            Some((batch.placing(at)?.name, own.0.as_ref()?))
+                        self.prefetch_items(ahead.filter_map(|(at, Prefetched(hashes))| {
+                            Some((batch.placing(at)?.name, hashes.as_ref()?))
                         }));
                     }
-                    let hashes = own.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+                    let hashes = hashes.unwrap_or_else(|| self.hashes(place.buyer, place.key));
                     let answer = self.place(place, hashes);
                     answers.push(self.settled(answer));
                 } else if let Some(command) = batch.other(at) {
                     let answer = command.execute(self);
                     answers.push(self.settled(answer));
                 }
-                (at, prefetched) = (at.saturating_add(1), rest);
+                at = at.saturating_add(1);
+                prefetched = rest;
                 self.serve_changed_lists(at);
             }
         }
@@ -169,45 +183,50 @@ impl Ledger {
         if !self.context.takes_shortcuts() {
             return 0;
         }
-        let second = prefetched.get(1).and_then(|_| batch.placing(from.saturating_add(1)));
-        let first = batch.placing(from).filter(|first| is_run(first, second));
-        let Some(mut run) = first.and_then(|first| self.start_run(first)) else { return 0 };
+        if prefetched.len() < 2 {
+            return 0;
+        }
+        let second = batch.placing(from.saturating_add(1));
+        let Some(first) = batch.placing(from) else { return 0 };
+        if !is_run(&first, second) {
+            return 0;
+        }
+        let Some(mut run) = self.start_run(first) else { return 0 };
         let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(&run.bucket) else { return 0 };
         let mut slot_order = std::mem::take(&mut context.slot_order);
         slot_order.clear();
         members.clear();
-        let mut units = run.available;
-        for ((place, prefetched), at) in
-            (from..).map(|at| batch.placing(at)).zip(prefetched).zip(0_u16..)
-        {
-            let place = place.filter(|place| run.accepts(place));
-            let Some((place, hashes)) = place.zip(prefetched.0) else { break };
-            let Some(left) = units.checked_sub(place.quantity) else { break };
-            units = left;
-            slot_order.push(hashes.slot, at);
+
+        // The run ends before the first command with other terms, or for which stock is lacking.
+        let mut units_left = run.available;
+        for (index, Prefetched(hashes)) in (0_u16..).zip(prefetched) {
+            let Some(place) = batch.placing(from.saturating_add(index.into())) else { break };
+            if !run.accepts(&place) {
+                break;
+            }
+            let Some(hashes) = *hashes else { break };
+            let Some(left) = units_left.checked_sub(place.quantity) else { break };
+            units_left = left;
+            slot_order.push(hashes.slot, index);
             members.push(RunMember::of(place, hashes));
         }
-        let begin = answers.reserve(slot_order.len());
+
+        let first_answer = answers.reserve(slot_order.len());
         let mut deferred_slot = None;
-        let mut later = Vec::new();
-        for some in slot_order.by_slot(context.settings.slots).chunks(PREFETCH_MAX) {
-            let some = || some.iter().map(|(_, at)| (usize::from(*at), &members[usize::from(*at)]));
-            bucket.prefetch(some().map(|(_, member)| &member.hashes));
-            for (at, member) in some() {
-                let slot = member.hashes.slot;
-                let is_deferred = deferred_slot == Some(slot);
-                let sold =
-                    if is_deferred { None } else { bucket.place_in_run(&mut run, member, context) };
-                match sold {
-                    Some(sequence) => {
-                        let placed = || Answer::Placed(run.placed(slot, sequence));
-                        answers.put(begin.saturating_add(at), placed);
-                    }
-                    None => {
-                        deferred_slot = Some(slot);
-                        later.push(at);
-                    }
+        let mut deferred = Vec::new();
+        for chunk in slot_order.by_slot(context.settings.slots).chunks(PREFETCH_MAX) {
+            bucket.prefetch(chunk.iter().map(|it| &members[usize::from(it.index)].hashes));
+            for &RunPosition { slot, index } in chunk {
+                let index = usize::from(index);
+                if deferred_slot != Some(slot)
+                    && let Some(sequence) = bucket.place_in_run(&mut run, &members[index], context)
+                {
+                    let placed = || Answer::Placed(run.placed(slot, sequence));
+                    answers.put(first_answer.saturating_add(index), placed);
+                } else {
+                    deferred_slot = Some(slot);
+                    deferred.push(index);
                 }
             }
         }
@@ -217,10 +236,11 @@ impl Ledger {
         }
         let count = slot_order.len();
         context.slot_order = slot_order;
-        for at in later {
-            let member = &members[at];
+
+        for index in deferred {
+            let member = &members[index];
             let answer = self.place(member.place(&run.first), member.hashes);
-            answers.put(begin.saturating_add(at), || answer);
+            answers.put(first_answer.saturating_add(index), || answer);
         }
         count
     }
@@ -238,20 +258,29 @@ impl Ledger {
         let mut run: Option<(PlacementRun<'a>, &Bucket)> = None;
         let mut places = places.iter().copied().zip(prefetched).peekable();
         while let Some((place, prefetched)) = places.next() {
-            prechecks.push(place.map(|place| {
-                if !run.as_ref().is_some_and(|(run, _)| run.accepts(&place)) {
-                    let second = places.peek().and_then(|(second, _)| *second);
-                    let opened = if is_run(&place, second) { self.start_run(place) } else { None };
-                    let bucket = opened.as_ref().and_then(|run| self.buckets.get(&run.bucket));
-                    run = opened.zip(bucket);
+            let Some(place) = place else {
+                prechecks.push(None);
+                continue;
+            };
+            let continues_run = run.as_ref().is_some_and(|(run, _)| run.accepts(&place));
+            if !continues_run {
+                let second = places.peek().and_then(|(second, _)| *second);
+                run = None;
+                if is_run(&place, second)
+                    && let Some(started) = self.start_run(place)
+                    && let Some(bucket) = self.buckets.get(&started.bucket)
+                {
+                    run = Some((started, bucket));
                 }
-                let member = prefetched.0.map(|hashes| RunMember::of(place, hashes));
-                let demand = run
-                    .as_ref()
-                    .zip(member.as_ref())
-                    .and_then(|((run, bucket), member)| self.demand_at(run, bucket, member));
-                demand.map_or_else(|| self.precheck_place(place, *prefetched), Precheck::Admit)
-            }));
+            }
+            if let Some((run, bucket)) = &run
+                && let Prefetched(Some(hashes)) = *prefetched
+                && let Some(demand) = self.demand_at(run, bucket, &RunMember::of(place, hashes))
+            {
+                prechecks.push(Some(Precheck::Admit(demand)));
+            } else {
+                prechecks.push(Some(self.precheck_place(place, *prefetched)));
+            }
         }
     }
 
@@ -263,38 +292,37 @@ impl Ledger {
         member: &RunMember<'_>,
     ) -> Option<Demand> {
         let RunMember { buyer, quantity, .. } = *member;
-        let left = bucket.allowance(run, member, &self.context)?;
-        let name = |buyer| {
-            let secret = &self.context.settings.tag_key;
-            let key = run.bucket.item;
-            buyer_in_region(secret, key, run.id.region, buyer)
+        let buyer = match bucket.allowance(run, member, &self.context)? {
+            Allowance::Unlimited => None,
+            Allowance::Left(units) => buyer.map(|buyer| {
+                let secret = &self.context.settings.tag_key;
+                (buyer_in_region(secret, run.bucket.item, run.id.region, buyer), units)
+            }),
         };
-        let buyer = left.and_then(|left| Some((name(buyer?), left)));
         Some(Demand { bucket: Some(run.bucket), quantity, free: run.free, buyer })
     }
 
     /// Starts a run of placements like `first`. Returns `None` if they need the general path.
     fn start_run<'a>(&self, first: PlaceRef<'a>) -> Option<PlacementRun<'a>> {
-        let (key, item) = self.item_named(first.name).ok().filter(|it| !it.1.is_collapsed())?;
+        let (key, item) = self.item_named(first.name).ok()?;
+        if item.is_collapsed() {
+            return None;
+        }
         let region = item.region(first.region)?;
         let mut buckets = self.buckets_of(key).filter(|it| it.region == region.ordinal);
-        let (bucket, None) = (buckets.next()?, buckets.next()) else { return None };
+        let bucket = buckets.next()?;
+        if buckets.next().is_some() {
+            return None;
+        }
         self.check_on_sale(item, region.ordinal).ok()?;
         if !planted(Fault::RunSkipsWindow) {
             self.check_sale_window(item).ok()?;
         }
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
-        // The general path sets the retention timer for the first hold, and handles earmarks,
-        // pledges, waiting lists, named units and bundles.
-        if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
-            || bucket.holds.generations.is_empty()
-            || bucket.stock.has_earmark()
-            || bucket.stock.pledged() > 0
-            || (bucket.stock.excess() > 0 && !planted(Fault::RunSellsExcess))
-            || bucket.hall.is_some()
-            || (item.is_bundle() && !planted(Fault::RunSkipsParts))
-            || (self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
-        {
+        if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms) {
+            return None;
+        }
+        if self.needs_general_path(item, bucket) {
             return None;
         }
         let UnixMs(now) = self.context.now;
@@ -319,6 +347,30 @@ impl Ledger {
             holds: 0,
         })
     }
+
+    /// Returns whether a placement in this bucket has work that only the general path does.
+    #[inline]
+    fn needs_general_path(&self, item: &StoredItem, bucket: &Bucket) -> bool {
+        // A bucket's first hold sets its retention timer.
+        if bucket.holds.generations.is_empty() {
+            return true;
+        }
+        // Some available units are not for sale.
+        if bucket.stock.has_earmark() || bucket.stock.pledged() > 0 {
+            return true;
+        }
+        if bucket.stock.excess() > 0 && !planted(Fault::RunSellsExcess) {
+            return true;
+        }
+        // The hold must name its units.
+        if bucket.hall.is_some() {
+            return true;
+        }
+        if item.is_bundle() && !planted(Fault::RunSkipsParts) {
+            return true;
+        }
+        self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList)
+    }
 }
 
 /// Returns whether a run is worth its setup: a lone placement is faster on the general path.
@@ -333,7 +385,8 @@ impl PlacementRun<'_> {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options } = *place;
         name.is(&self.first.name)
             && options.is_empty()
-            && (region, ttl_ms) == (self.first.region, self.first.ttl_ms)
+            && region == self.first.region
+            && ttl_ms == self.first.ttl_ms
             && buyer.is_none_or(validate::is_wide_name)
             && validate::is_key(key)
             && !key.starts_with('"')
@@ -350,31 +403,40 @@ impl PlacementRun<'_> {
 
 impl Bucket {
     /// Returns `Some` if this bucket owns the buyer, the key is new, and stock and limit suffice.
-    /// The inner value is the buyer's remaining allowance, if the item has a limit.
     fn allowance(
         &self,
         run: &PlacementRun<'_>,
         member: &RunMember<'_>,
         context: &LedgerContext,
-    ) -> Option<Option<u64>> {
+    ) -> Option<Allowance> {
         let RunMember { buyer, key, quantity, hashes, .. } = *member;
         let PlaceInRegion { position, buckets } = self.place;
         let owner = buyer.unwrap_or(key);
         let is_own =
             buckets <= 1 || owner_position(self.key.item, self.region, owner, buckets) == position;
-        if !is_own || quantity > run.available || (run.buyer_required && buyer.is_none()) {
+        if !is_own || quantity > run.available {
+            return None;
+        }
+        if run.buyer_required && buyer.is_none() {
             return None;
         }
         let records = self.slot(hashes.slot);
-        if records.is_some_and(|records| records.find(hashes.fragment, buyer, key).is_some())
-            || self.find_respelled(buyer, key, context).is_some()
-        {
+        if records.is_some_and(|records| records.find(hashes.fragment, buyer, key).is_some()) {
             return None;
         }
-        let Some(limit) = run.limit else { return Some(None) };
-        let buyer = hashes.buyer.zip(buyer).zip(records);
-        let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, context.now.0));
-        check_limit(limit, usage.unwrap_or_default(), quantity).ok().map(Some)
+        if self.find_respelled(buyer, key, context).is_some() {
+            return None;
+        }
+        let Some(limit) = run.limit else { return Some(Allowance::Unlimited) };
+        let usage = if let Some(hash) = hashes.buyer
+            && let Some(buyer) = buyer
+            && let Some(records) = records
+        {
+            records.usage(hash, buyer, context.now.0)
+        } else {
+            Default::default()
+        };
+        check_limit(limit, usage, quantity).ok().map(Allowance::Left)
     }
 
     /// Places a hold if [`Bucket::allowance`] permits, and returns its sequence.
@@ -395,7 +457,9 @@ impl Bucket {
         let records = self.holds.slots.get_mut(slot)?;
         records.append(sequence, context.last_encoded());
         records.insert_key(fragment, sequence);
-        if let Some(buyer) = buyer.filter(|_| records.is_small()) {
+        if let Some(buyer) = buyer
+            && records.is_small()
+        {
             self.list_buyer(slot, buyer, context);
         }
         let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);

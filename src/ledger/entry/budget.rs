@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::holds::bucket::Bucket;
 use crate::holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
-use crate::{Commands, Ledger, Rule};
+use crate::{Commands, Ledger, Rule, SchemaVersion};
 
 /// Upper bounds on the clean-up work of one log entry.
 ///
@@ -50,15 +50,7 @@ impl Ledger {
             self.start_tracking_revisions();
         }
         if let Some(newer) = entry.written_in().filter(|it| it > self.rules_version.get()) {
-            self.rules_version.update(&mut self.context, |version| *version = newer);
-            if self.follows(Rule::SalesAreRetainedAlone)
-                && !std::mem::replace(&mut self.context.retains_sales_alone, true)
-            {
-                self.begin_grace();
-            }
-            // An unshipped sale may have stopped the timer of its bucket.
-            let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);
-            Vec::from_iter(stopped).into_iter().for_each(|key| self.schedule_forgetting(key));
+            self.switch_rules(newer);
         }
         self.context.shares_watermarks = self.shares_watermarks();
         self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
@@ -70,23 +62,35 @@ impl Ledger {
         }
     }
 
+    /// Switches this shard to the rules of a newer version.
+    fn switch_rules(&mut self, newer: SchemaVersion) {
+        self.rules_version.update(&mut self.context, |version| *version = newer);
+        if self.follows(Rule::SalesAreRetainedAlone) && !self.context.retains_sales_alone {
+            self.context.retains_sales_alone = true;
+            self.begin_grace();
+        }
+        // An unshipped sale may have stopped the timer of its bucket.
+        let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);
+        for key in Vec::from_iter(stopped) {
+            self.schedule_forgetting(key);
+        }
+    }
+
     /// Sets the sweep budget that the gate assumes for the next entry.
     pub(crate) fn expect_next_entry(&mut self) {
-        let next = if self.follows(Rule::EntryCarriesBudget) {
-            EntryBudget::proposed
-        } else {
-            EntryBudget::implied
-        };
-        self.context.sweeps_left = next(0).swept_holds;
+        if !self.follows(Rule::EntryCarriesBudget) {
+            self.context.sweeps_left = EntryBudget::implied(0).swept_holds;
+            return;
+        }
+        self.context.sweeps_left = EntryBudget::proposed(0).swept_holds;
     }
 
     /// Returns the stock figure for a refusal. `reachable` counts only the expired holds that the
     /// entry's budget can sweep.
     pub(crate) fn reported_stock(&self, bucket: &Bucket, reachable: u64) -> u64 {
-        if self.follows(Rule::RefusalCountsAllFreeUnits) {
-            bucket.sellable(self.context.now.0)
-        } else {
-            reachable
+        if !self.follows(Rule::RefusalCountsAllFreeUnits) {
+            return reachable;
         }
+        bucket.sellable(self.context.now.0)
     }
 }

@@ -7,18 +7,27 @@ use crate::format::page::{PageId, PageKind, value};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
-use crate::{BucketId, ItemRef, Ledger};
+use crate::{BucketId, BucketRef, ItemRef, Ledger};
 
 /// Checks a bucket's equation, and that its item's total, its seats and its shipments agree with
 /// its counters.
 pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let stock = &bucket.stock;
-    let home = item.record.home.as_ref().filter(|_| bucket.key.bucket == BucketId(0));
-    stock.is_conserved()
-        && home.is_none_or(|home| stock.agrees_with_total(home.total))
-        && bucket.hall.as_ref().is_none_or(|hall| hall.taken() == (stock.held(), stock.sold()))
-        && bucket.shipped() <= stock.sold()
-        && !bucket.fault
+    if !stock.is_conserved() {
+        return false;
+    }
+    if bucket.key.bucket == BucketId(0)
+        && let Some(home) = &item.record.home
+        && !stock.agrees_with_total(home.total)
+    {
+        return false;
+    }
+    if let Some(hall) = &bucket.hall
+        && hall.taken() != (stock.held(), stock.sold())
+    {
+        return false;
+    }
+    bucket.shipped() <= stock.sold() && !bucket.fault
 }
 
 impl Ledger {
@@ -26,7 +35,8 @@ impl Ledger {
     pub(crate) fn touch_item(&mut self, key: ItemRef) -> Option<&mut StoredItem> {
         let item = self.items.get_mut(&key)?;
         self.context.waiting.notice(first_bucket(key));
-        if !std::mem::replace(&mut item.touched, true) {
+        if !item.touched {
+            item.touched = true;
             let page = PageId::of_item(PageKind::Item, key, 0);
             self.context.pages.touch(page, || Some(item.record.encode_page()));
             self.context.touched_items.push(key);
@@ -43,56 +53,11 @@ impl Ledger {
         self.rank_noted_claims();
         let mut touched = std::mem::take(&mut self.context.touched_buckets);
         for key in touched.drain(..) {
-            self.end_covered_deficit(key);
-            self.cover_claims(key);
-            self.summarise_bucket(key);
-            // A shipment, a return or the first count may have changed which sales must be kept.
-            if self.buckets.get(&key).is_some_and(Bucket::is_on_tracked_shelf) {
-                self.schedule_forgetting(key);
-            }
-            let Ledger { buckets, items, context, .. } = self;
-            let Some(bucket) = buckets.get_mut(&key) else { continue };
-            bucket.touched = false;
-            let name = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
-            let hash = context.hash(name, |out| bucket.encode(out));
-            context.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
-            let item_key = key.item_ref();
-            let Some(item) = items.get(&item_key) else { continue };
-            context.spread_changes.note_bucket(bucket, item);
-            if bucket.has_duties(item) {
-                context.unsettled.insert(key);
-            } else {
-                context.unsettled.remove(&key);
-            }
-            context.totals.count_change(bucket, &item.record.name.tenant, context.now);
-            let holds = is_conserved(bucket, item);
-            // Faults are not stored, so clear them to match a replica that loads from pages.
-            bucket.fault = false;
-            bucket.stock.end_entry();
-            let must_pause = !holds && !item.record.invariant_broken && !item.record.retired;
-            if must_pause && let Some(item) = self.touch_item(item_key) {
-                item.record.invariant_broken = true;
-            }
+            self.finish_bucket(key);
         }
         self.context.touched_buckets = touched;
         for key in std::mem::take(&mut self.context.touched_items) {
-            self.summarise_item(key);
-            let Ledger { items, context, .. } = self;
-            let Some(item) = items.get_mut(&key) else { continue };
-            item.touched = false;
-            context.totals.count_item(key, item);
-            context.spread_changes.note_item(key, item);
-            context.paused_items.note(key, item);
-            let name = PageId::of_item(PageKind::Item, key, 0);
-            let hash = context.hash(name, |out| item.record.encode(out));
-            context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
-            if item.has_duties() {
-                context.items_with_duties.insert(key);
-            } else {
-                context.items_with_duties.remove(&key);
-            }
-            self.schedule_window_event(key);
-            self.share_terms(key);
+            self.finish_item(key);
         }
         self.list_noted_orders();
         self.pass_window_events();
@@ -104,5 +69,62 @@ impl Ledger {
         if crate::IS_DEV_PROFILE {
             assert!(self.totals_are_exact(), "a bucket changed without `touch`");
         }
+    }
+
+    /// Checks a touched bucket, and updates the digest and the indexes that are derived from it.
+    #[inline]
+    fn finish_bucket(&mut self, key: BucketRef) {
+        self.end_covered_deficit(key);
+        self.cover_claims(key);
+        self.summarise_bucket(key);
+        // A shipment, a return or the first count may have changed which sales must be kept.
+        if self.buckets.get(&key).is_some_and(Bucket::is_on_tracked_shelf) {
+            self.schedule_forgetting(key);
+        }
+        let Ledger { buckets, items, context, .. } = self;
+        let Some(bucket) = buckets.get_mut(&key) else { return };
+        bucket.touched = false;
+        let name = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
+        let hash = context.hash(name, |out| bucket.encode(out));
+        context.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
+        let item_key = key.item_ref();
+        let Some(item) = items.get(&item_key) else { return };
+        context.spread_changes.note_bucket(bucket, item);
+        if bucket.has_duties(item) {
+            context.unsettled.insert(key);
+        } else {
+            context.unsettled.remove(&key);
+        }
+        context.totals.count_change(bucket, &item.record.name.tenant, context.now);
+        let is_intact = is_conserved(bucket, item);
+        // Faults are not stored, so clear them to match a replica that loads from pages.
+        bucket.fault = false;
+        bucket.stock.end_entry();
+        let must_pause = !is_intact && !item.record.invariant_broken && !item.record.retired;
+        if must_pause && let Some(item) = self.touch_item(item_key) {
+            item.record.invariant_broken = true;
+        }
+    }
+
+    /// Updates the digest and the indexes that are derived from a touched item.
+    #[inline]
+    fn finish_item(&mut self, key: ItemRef) {
+        self.summarise_item(key);
+        let Ledger { items, context, .. } = self;
+        let Some(item) = items.get_mut(&key) else { return };
+        item.touched = false;
+        context.totals.count_item(key, item);
+        context.spread_changes.note_item(key, item);
+        context.paused_items.note(key, item);
+        let name = PageId::of_item(PageKind::Item, key, 0);
+        let hash = context.hash(name, |out| item.record.encode(out));
+        context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
+        if item.has_duties() {
+            context.items_with_duties.insert(key);
+        } else {
+            context.items_with_duties.remove(&key);
+        }
+        self.schedule_window_event(key);
+        self.share_terms(key);
     }
 }

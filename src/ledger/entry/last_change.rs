@@ -1,4 +1,4 @@
-//! The index of the last entry that changed an item, from schema version 6 on.
+//! The index of the last entry that changed an item ([`Rule::LastChangeIsStored`]).
 //!
 //! A node that begins at a checkpoint has no events from before it. This index tells it that the
 //! last entries had none, so a cursor among them stays valid. Every event changes a record of an
@@ -15,10 +15,12 @@ impl Ledger {
     }
 
     /// Stores the entry's index if the items' share of the digest is no longer `before`. The first
-    /// entry of version 6 stands for all earlier ones.
+    /// entry under the rule stands for all earlier ones.
     pub(super) fn note_change(&mut self, before: u128) {
-        let has_changed = self.context.digest.of_items() != before || self.last_change().is_none();
-        if has_changed && self.follows(Rule::LastChangeIsStored) {
+        if !self.follows(Rule::LastChangeIsStored) {
+            return;
+        }
+        if self.context.digest.of_items() != before || self.last_change().is_none() {
             let index = self.context.index;
             self.last_change.update(&mut self.context, |last| *last = index);
         }

@@ -9,7 +9,7 @@ use std::hint::black_box;
 use smallvec::SmallVec;
 
 use crate::holds::bucket::Bucket;
-use crate::holds::item::ItemRecord;
+use crate::holds::item::{ItemRecord, StoredItem};
 use crate::holds::key::hashes::{KeyHashes, item_region_hash};
 use crate::{Ledger, NameRef, PlaceRef, ScopeRef};
 
@@ -27,7 +27,22 @@ pub struct Prefetched(pub(crate) Option<KeyHashes>);
 pub struct KeyHasher<'l, 'p> {
     ledger: &'l Ledger,
     /// Caches the hash of the last item and region, which consecutive placements usually share.
-    last: Option<(NameRef<'p>, Option<&'p str>, u64)>,
+    last: Option<HashedRegion<'p>>,
+}
+
+/// An item and a region as a placement names them, and their hash.
+#[derive(Debug, Clone, Copy)]
+struct HashedRegion<'p> {
+    name: NameRef<'p>,
+    region: Option<&'p str>,
+    hash: u64,
+}
+
+/// A placement whose item is probably found. Only the hash of its name was compared.
+struct Target<'a> {
+    item: &'a StoredItem,
+    bucket: &'a Bucket,
+    hashes: &'a KeyHashes,
 }
 
 impl<'p> KeyHasher<'_, 'p> {
@@ -35,17 +50,18 @@ impl<'p> KeyHasher<'_, 'p> {
     /// force one.
     pub fn of(&mut self, scope: ScopeRef<'p>, prefetched: Prefetched) -> u64 {
         let ScopeRef { name, region, buyer, key } = scope;
-        let terms = match self.last {
-            Some((last, of, hash)) if last.is(&name) && of == region => hash,
+        let region_hash = match self.last {
+            Some(last) if last.name.is(&name) && last.region == region => last.hash,
             Some(_) | None => {
                 let default = || self.ledger.default_region(name);
                 let hash = item_region_hash(name, region.or_else(default).unwrap_or_default());
-                self.last = Some((name, region, hash));
+                self.last = Some(HashedRegion { name, region, hash });
                 hash
             }
         };
-        let own = prefetched.0.unwrap_or_else(|| self.ledger.hashes(buyer, key)).whole;
-        terms ^ own
+        let Prefetched(hashes) = prefetched;
+        let key_hash = hashes.unwrap_or_else(|| self.ledger.hashes(buyer, key)).whole;
+        region_hash ^ key_hash
     }
 }
 
@@ -64,10 +80,16 @@ impl Ledger {
         prefetched: &mut Vec<Prefetched>,
     ) {
         let mut names = SmallVec::<[_; PREFETCH_MAX]>::new();
-        let places = places.iter().copied();
-        self.hash_all(places.inspect(|place| names.extend(place.map(|it| it.name))), prefetched);
-        let Some((first, last)) = names.first().zip(names.last()) else { return };
-        let hashes = || prefetched.iter().filter_map(|prefetched| prefetched.0.as_ref());
+        prefetched.clear();
+        for place in places {
+            prefetched.push(Prefetched(place.map(|place| self.hashes(place.buyer, place.key))));
+            if let Some(place) = place {
+                names.push(place.name);
+            }
+        }
+        let Some(first) = names.first() else { return };
+        let Some(last) = names.last() else { return };
+        let hashes = || prefetched.iter().filter_map(|Prefetched(hashes)| hashes.as_ref());
         if !first.is(last) {
             return self.prefetch_items(names.iter().copied().zip(hashes()));
         }
@@ -86,10 +108,14 @@ impl Ledger {
         black_box(hashed.iter().filter(|(name, _)| self.names.prefetch(*name)).count());
         let found = hashed.iter().filter_map(|(name, hashes)| {
             let key = self.names.candidates(*name).next()?;
-            Some((self.items.get(&key)?, self.buckets.of_item(key).first()?, *hashes))
+            let item = self.items.get(&key)?;
+            let bucket = self.buckets.of_item(key).first()?;
+            Some(Target { item, bucket, hashes })
         });
         let found: SmallVec<[_; PREFETCH_MAX]> = found.collect();
-        for (item, Bucket { stock, digest_share, touched, .. }, _) in &found {
+        // The tuples mean nothing: `black_box` only forces their values to be read.
+        for Target { item, bucket, .. } in &found {
+            let Bucket { stock, digest_share, touched, .. } = bucket;
             let ItemRecord { name, definition, mode, regions, home, .. } = &item.record;
             black_box((
                 name.item.len(),
@@ -100,17 +126,22 @@ impl Ledger {
             ));
             black_box((item.rules.limit, stock.available(), *digest_share, *touched));
         }
-        for (item, Bucket { holds, .. }, _) in &found {
+        for Target { item, bucket, .. } in &found {
+            let holds = &bucket.holds;
             let ItemRecord { name, regions, .. } = &item.record;
             black_box((name.tenant.bytes().next(), name.item.bytes().next()));
             black_box((regions.first().map(|region| region.default), holds.counts.held));
             black_box((holds.due_order.len(), holds.forget_at, holds.slots.watermarks.len()));
         }
-        for (_, bucket @ Bucket { holds, .. }, _) in &found {
+        for Target { bucket, .. } in &found {
+            let holds = &bucket.holds;
             black_box((bucket.next_due(), holds.generations.first_key().copied()));
-            black_box((holds.deadlines.prefetch(), holds.slots.iter().next().map(|slot| slot.0)));
+            black_box((
+                holds.deadlines.prefetch(),
+                holds.slots.iter().next().map(|(slot, _)| slot),
+            ));
         }
-        prefetch_slots(found.iter().map(|(_, bucket, hashes)| (*bucket, *hashes)));
+        prefetch_slots(found.iter().map(|target| (target.bucket, target.hashes)));
     }
 
     /// Like [`Ledger::prefetch_places`], but only hashes.

@@ -60,7 +60,7 @@ rules! {
         ExtensionsFitRecord,
         /// Before, a cart could be extended while one of its lines was paused.
         ExtensionChecksLines,
-        /// Before, an item could get a draw once all its holds were forgotten.
+        /// Before, an item could get a draw once all its holds were forgotten, if none was sold.
         DrawNeedsUnusedItem,
         /// Before, a shard did not store the index of the last change of an item.
         LastChangeIsStored,
@@ -108,7 +108,8 @@ rules! {
         OrdersLeaveWithTheirLines,
         /// Before, an unsold order, or the void of its key, was forgotten with the receipts.
         UnsoldOrderKeepsVerdict,
-        /// Before, the repeat of an expired order was refused, or became a new order.
+        /// Before, the repeat of an expired order was refused, or became a new order, and that of a
+        /// held order could not begin its payment.
         ExpiredOrderCanBeRenewed,
         /// Before, an edit needed the buyer of the old order.
         EditMayChangeBuyer,
@@ -145,7 +146,7 @@ rules! {
         /// Before, a line on another shard kept its order on the list to ship, even if it never
         /// ships.
         UnshippableDistantLineIsDone,
-        /// Before, history dropped a bundle whose order is on another shard.
+        /// Before, history dropped a bundle whose cart or order is on another shard.
         DistantBundleIsFiledAlone,
         /// Before, no line of an item with regions was local.
         FirstBucketsRegionIsLocal,
