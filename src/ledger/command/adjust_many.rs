@@ -81,7 +81,7 @@ impl Handler for AdjustMany {
         for (adjust, plan) in plans {
             if let Some((key, _)) = ledger.change_stock(&adjust, plan, cause) {
                 let change = RecordedChange::Joint(adjust.change, request);
-                ledger.remember_change(key, (&many.key, &many.reason), change, None);
+                ledger.remember_change(key, &many.key, &many.reason, change, None);
             }
         }
         many.answer(ledger, false)

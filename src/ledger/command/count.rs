@@ -111,7 +111,7 @@ impl Handler for Count {
             ledger.set_shelf(change);
         }
         let recorded = RecordedChange::Count(Box::new(receipt));
-        ledger.remember_change(change.item, (&count.key, &count.reason), recorded, None);
+        ledger.remember_change(change.item, &count.key, &count.reason, recorded, None);
         ledger.answer_item(change.item, false, is_equal)
     }
 }

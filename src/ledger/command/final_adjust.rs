@@ -85,7 +85,7 @@ impl Ledger {
             && self.known_adjustment(item, "", key).is_none()
         {
             let change = RecordedChange::Refused(Box::new(refusal.clone()));
-            self.remember_change(number, (key, ""), change, None);
+            self.remember_change(number, key, "", change, None);
         }
     }
 }

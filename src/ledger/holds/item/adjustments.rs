@@ -1,8 +1,9 @@
 //! The history of an item's total: how adjustments are stored, forgotten and listed.
 //!
-//! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
-//! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`]. With history,
-//! the others are filed instead of forgotten, and so are those past the retention of sales.
+//! An adjustment is first a receipt, found by its key. An expired receipt loses only its key while
+//! it is among the item's newest [`HISTORY_MAX`] ([`Rule::AdjustmentsStayAsHistory`]). With
+//! history, the others are filed instead of forgotten, and so are those past the retention of
+//! sales.
 //!
 //! A shop may count everything each hour, so consecutive counts that change nothing share one
 //! record. Their revisions make a retry safe without its receipt.
@@ -20,7 +21,7 @@ use crate::{
     UnixMs,
 };
 
-/// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
+/// Adjustments of an item that outlive their receipts. Part of [`Rule::AdjustmentsStayAsHistory`].
 pub(crate) const HISTORY_MAX: u64 = 1_000;
 /// The adjustments that one step of a search passes. The shard waits for the step.
 const STEP_ADJUSTMENTS: usize = 256;
@@ -76,11 +77,9 @@ impl StoredRefusal {
     /// Refuses a request for these items. A retry may list them in another sequence.
     pub(crate) fn among<'a>(&self, mut names: impl Iterator<Item = NameRef<'a>>) -> Refusal {
         let why = Refusal::Final { why: self.why.clone() };
-        match names.position(|name| Some(name.item) == self.item.as_deref()).zip(self.item.clone())
-        {
-            Some((line, item)) => Refusal::Line { line, item, why: Box::new(why) },
-            None => why,
-        }
+        let Some(item) = &self.item else { return why };
+        let Some(line) = names.position(|name| name.item == item) else { return why };
+        Refusal::Line { line, item: item.clone(), why: Box::new(why) }
     }
 }
 
@@ -110,13 +109,22 @@ pub struct AdjustmentView {
     /// The position among the item's adjustments and manual transfers, from 0.
     pub number: u64,
     pub at: UnixMs,
-    /// Units added or removed. Unknown for a total that was set before schema version 4.
+    /// Units added or removed. Unknown for a total that was set before
+    /// [`Rule::AdjustmentsStayAsHistory`].
     pub delta: Option<i64>,
     pub set_total: Option<u64>,
     pub region: Option<String>,
     /// Empty unless the adjustment is a count.
     pub report: ShelfReport,
     pub reason: String,
+}
+
+/// The fields of an [`AdjustmentView`] that depend on the kind of change.
+#[derive(Default)]
+struct Effect {
+    delta: Option<i64>,
+    set_total: Option<u64>,
+    region: Option<RegionOrdinal>,
 }
 
 impl AdjustmentRecord {
@@ -163,7 +171,8 @@ impl AdjustmentRecord {
             ONLY_FREE => RecordedChange::OnlyFree(value::decode(rest)?),
             PROTECTED => RecordedChange::Protected(value::decode(rest)?),
             JOINT => {
-                value::decode(rest).map(|(change, hash)| RecordedChange::Joint(change, hash))?
+                let (change, request) = value::decode(rest)?;
+                RecordedChange::Joint(change, request)
             }
             _ => return None,
         };
@@ -184,14 +193,14 @@ impl AdjustmentRecord {
     /// Returns `None` for a manual transfer or a refusal, which leave the total unchanged.
     pub(crate) fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
         let mut report = ShelfReport::default();
-        let (delta, set_total, region) = match &self.change {
+        let Effect { delta, set_total, region } = match &self.change {
             RecordedChange::Total(change)
             | RecordedChange::OnlyFree(change)
             | RecordedChange::Protected(change)
             | RecordedChange::Joint(change, _) => self.effect(*change)?,
             RecordedChange::Count(count) => {
                 report = count.report;
-                (Some(count.delta), None, None)
+                Effect { delta: Some(count.delta), ..Effect::default() }
             }
             RecordedChange::Refused(_) => return None,
         };
@@ -200,18 +209,27 @@ impl AdjustmentRecord {
         Some(AdjustmentView { number, at: self.at, delta, set_total, region, report, reason })
     }
 
-    /// Returns the delta, the total that was set, and the region.
-    fn effect(&self, change: Change) -> Option<(Option<i64>, Option<u64>, Option<RegionOrdinal>)> {
-        Some(match change {
-            Change::Raise(units) => (difference(units, 0), None, None),
-            Change::Lower(units) => (difference(0, units), None, None),
-            Change::RaiseIn { units, region } => (difference(units, 0), None, Some(region)),
-            Change::LowerIn { units, region } => (difference(0, units), None, Some(region)),
+    /// Returns `None` for a manual transfer.
+    fn effect(&self, change: Change) -> Option<Effect> {
+        let mut effect = Effect::default();
+        match change {
+            Change::Raise(units) => effect.delta = difference(units, 0),
+            Change::Lower(units) => effect.delta = difference(0, units),
+            Change::RaiseIn { units, region } => {
+                effect.delta = difference(units, 0);
+                effect.region = Some(region);
+            }
+            Change::LowerIn { units, region } => {
+                effect.delta = difference(0, units);
+                effect.region = Some(region);
+            }
             Change::Set { total, .. } => {
-                (self.total_before.and_then(|before| difference(total, before)), Some(total), None)
+                effect.delta = self.total_before.and_then(|before| difference(total, before));
+                effect.set_total = Some(total);
             }
             Change::Claim(_) | Change::Move(_) => return None,
-        })
+        }
+        Some(effect)
     }
 }
 
@@ -235,8 +253,10 @@ fn views_of(
     let wanted = reason.map(fold_reason);
     let stored = item.adjustments.range(numbers).rev();
     stored
-        .filter(move |(_, one)| wanted.iter().all(|it| fold_reason(&one.reason) == *it))
-        .filter_map(move |(number, one)| one.view(*number, item))
+        .filter(move |(_, record)| {
+            wanted.as_ref().is_none_or(|wanted| fold_reason(&record.reason) == *wanted)
+        })
+        .filter_map(move |(number, record)| record.view(*number, item))
 }
 
 impl Ledger {
@@ -262,8 +282,8 @@ impl Ledger {
         total_before: Option<u64>,
     ) {
         let is_set = matches!(adjust.change, Change::Set { .. });
-        let total_before =
-            total_before.filter(|_| is_set && self.follows(Rule::AdjustmentsStayAsHistory));
+        let keeps_total = is_set && self.follows(Rule::AdjustmentsStayAsHistory);
+        let total_before = if keeps_total { total_before } else { None };
         let change = if adjust.protect.is_some() {
             RecordedChange::Protected(adjust.change)
         } else if adjust.only_free {
@@ -271,14 +291,15 @@ impl Ledger {
         } else {
             RecordedChange::Total(adjust.change)
         };
-        self.remember_change(key, (&adjust.key, &adjust.reason), change, total_before);
+        self.remember_change(key, &adjust.key, &adjust.reason, change, total_before);
     }
 
     /// Stores a receipt under the caller's key, with the caller's reason.
     pub(crate) fn remember_change(
         &mut self,
         key: ItemRef,
-        (caller_key, reason): (&str, &str),
+        caller_key: &str,
+        reason: &str,
         change: RecordedChange,
         total_before: Option<u64>,
     ) {
@@ -286,18 +307,19 @@ impl Ledger {
         // Even a change without effect raises the item's counter.
         let Some(item) = self.touch_item(key) else { return };
         let newest = item.adjustments.range(..u64::MAX).next_back();
-        let shared = newest.filter(|(_, it)| it.change.is_equal_count() && change.is_equal_count());
-        let number = match (shared, &mut item.record.home) {
-            (Some((number, _)), _) => *number,
-            (None, Some(home)) => {
-                let number = home.next_adjustment;
-                home.next_adjustment = number.saturating_add(1);
-                number
-            }
+        let number = if let Some((number, newest)) = newest
+            && newest.change.is_equal_count()
+            && change.is_equal_count()
+        {
+            // Consecutive counts that change nothing share one record.
+            *number
+        } else if let Some(home) = &mut item.record.home {
+            let number = home.next_adjustment;
+            home.next_adjustment = number.saturating_add(1);
+            number
+        } else {
             // A copy has no counter and continues after its last receipt.
-            (None, None) => {
-                item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1))
-            }
+            item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1))
         };
         let receipt = AdjustmentRecord {
             key: caller_key.to_owned(),
@@ -369,7 +391,7 @@ impl Ledger {
         key: ItemRef,
         UnixMs(now): UnixMs,
     ) -> impl Iterator<Item = (u64, &AdjustmentRecord)> {
-        let item = self.live_item(key).filter(|_| self.has_history());
+        let item = if self.has_history() { self.live_item(key) } else { None };
         let at_home = item.and_then(|item| Some((item, item.record.home.as_ref()?)));
         at_home.into_iter().flat_map(move |(item, home)| {
             let all = item.adjustments.iter().map(|(number, record)| (*number, record));
@@ -386,27 +408,41 @@ impl Ledger {
         let budget = self.context.budget.forgotten_adjustments as usize;
         let retention_ms = self.context.settings.receipt_retention_ms;
         let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
-        let home =
-            item.record.home.as_ref().filter(|_| self.follows(Rule::AdjustmentsStayAsHistory));
-        let history_from = home.map_or(u64::MAX, |home| {
-            let kept = if self.has_history() { u64::MAX } else { HISTORY_MAX };
-            // The adjustment that is being applied counts too.
-            home.next_adjustment.saturating_add(1).saturating_sub(kept)
-        });
-        let candidates = item.adjustments.iter();
-        let changes: Vec<(u64, Option<AdjustmentRecord>)> = candidates
-            .filter(|(number, old)| old.is_receipt() || **number < history_from)
-            .take(budget)
-            .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.context.now.0)
-            .map(|(number, old)| {
-                let keyless = || AdjustmentRecord { key: String::new(), ..old.clone() };
-                let is_change = !matches!(old.change, RecordedChange::Refused(_));
-                (*number, (is_change && *number >= history_from).then(keyless))
-            })
-            .collect();
+        let history_from = self.first_adjustment_in_history(item);
+        let candidates = item
+            .adjustments
+            .iter()
+            .filter(|(number, old)| old.is_receipt() || **number < history_from);
+        let mut changes = Vec::new();
+        for (&number, old) in candidates.take(budget) {
+            if old.at.0.saturating_add(keep_ms) > self.context.now.0 {
+                continue;
+            }
+            let is_refusal = matches!(old.change, RecordedChange::Refused(_));
+            let kept = if is_refusal || number < history_from {
+                None
+            } else {
+                Some(AdjustmentRecord { key: String::new(), ..old.clone() })
+            };
+            changes.push((number, kept));
+        }
         for (number, kept) in changes {
             self.set_adjustment(key, number, kept);
         }
+    }
+
+    /// Returns the number from which adjustments outlive their receipts, or `u64::MAX` if none do.
+    fn first_adjustment_in_history(&self, item: &StoredItem) -> u64 {
+        if !self.follows(Rule::AdjustmentsStayAsHistory) {
+            return u64::MAX;
+        }
+        let Some(home) = &item.record.home else { return u64::MAX };
+        if self.has_history() {
+            // They stay until they are filed.
+            return 0;
+        }
+        // The adjustment that is being applied counts too.
+        home.next_adjustment.saturating_add(1).saturating_sub(HISTORY_MAX)
     }
 }
 

@@ -17,7 +17,9 @@ impl Ledger {
     pub(crate) fn desired_copy(&self, item: ItemRef, shard: ShardId) -> Option<Configure> {
         let found = self.live_item(item)?;
         let home = found.record.home.as_ref()?;
-        home.copies.iter().find(|copy| copy.shard == shard)?;
+        if !home.copies.iter().any(|copy| copy.shard == shard) {
+            return None;
+        }
         Some(found.record.to_configure(item, home.config))
     }
 }

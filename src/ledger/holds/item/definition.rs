@@ -186,11 +186,14 @@ impl Ledger {
             })
             .find(|other| other.record.definition.terms == item.record.definition.terms);
         let Some(alike) = alike else { return };
-        let shared = (Arc::clone(&alike.record.definition.terms), Arc::clone(&alike.rules));
-        let region = alike.record.regions.first().map(|region| Arc::clone(&region.name));
+        let terms = Arc::clone(&alike.record.definition.terms);
+        let rules = Arc::clone(&alike.rules);
+        let region_name = alike.record.regions.first().map(|region| Arc::clone(&region.name));
         let Some(item) = self.items.get_mut(&key) else { return };
-        (item.record.definition.terms, item.rules) = shared;
-        if let Some((own, name)) = item.record.regions.first_mut().zip(region)
+        item.record.definition.terms = terms;
+        item.rules = rules;
+        if let Some(own) = item.record.regions.first_mut()
+            && let Some(name) = region_name
             && own.name == name
         {
             own.name = name;

@@ -21,8 +21,7 @@ pub struct Distribution {
 impl Ledger {
     /// Returns `None` unless the item is at home here.
     #[doc(hidden)]
-    pub fn distribution_of(&self, item: ItemRef) -> Option<Distribution> {
-        let key = item;
+    pub fn distribution_of(&self, key: ItemRef) -> Option<Distribution> {
         let stored = self.live_item(key)?;
         Some(Distribution {
             item: stored.view(key)?,
@@ -33,12 +32,14 @@ impl Ledger {
 
     /// Asks for a new distribution, after a quota of an item with several regions has changed.
     pub(crate) fn note_moved_quotas(&mut self, key: ItemRef) {
+        if !self.follows(Rule::MovedQuotasAskForDistribution) {
+            return;
+        }
         let Some(item) = self.items.get(&key) else { return };
-        let has_regions = item.record.regions.len() > 1 && !item.is_collapsed();
-        if has_regions
-            && self.follows(Rule::MovedQuotasAskForDistribution)
-            && let Some(item) = self.touch_item(key)
-        {
+        if item.record.regions.len() <= 1 || item.is_collapsed() {
+            return;
+        }
+        if let Some(item) = self.touch_item(key) {
             item.record.has_moved_quotas = true;
         }
     }

@@ -85,8 +85,11 @@ impl Ledger {
             }
             let place = item.place_in_region(placement);
             // A region's floor is granted to its first bucket.
-            let granted = item.region_of(placement.region).filter(|_| place.position == 0);
-            let stock = StockCounters::with_floor(granted.map_or(0, |region| region.floor.units()));
+            let floor = match item.region_of(placement.region) {
+                Some(region) if place.position == 0 => region.floor.units(),
+                Some(_) | None => 0,
+            };
+            let stock = StockCounters::with_floor(floor);
             missing.push(Bucket::new(bucket, placement.region, place, stock));
         }
         for bucket in missing {

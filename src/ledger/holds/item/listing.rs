@@ -26,36 +26,41 @@ impl Ledger {
     /// Finds an item on its home shard by number, including a deleted one that is not yet erased.
     #[doc(hidden)]
     pub fn item_by_number(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
-        self.items.get(&ItemRef { home, item })?.view(ItemRef { home, item })
+        let key = ItemRef { home, item };
+        self.items.get(&key)?.view(key)
     }
 
     /// Returns up to `steps` items at home here that have several buckets, with their revisions,
     /// and the next cursor. The cursor wraps around at the end. Visits no other item.
     pub fn spread_from(&self, from: ItemCursor, steps: usize) -> (Vec<(ItemRef, u64)>, ItemCursor) {
-        let after = from.0.map_or(Bound::Unbounded, Bound::Excluded);
+        let ItemCursor(from) = from;
+        let after = from.map_or(Bound::Unbounded, Bound::Excluded);
         let mut keys = self.context.totals.spread.range((after, Bound::Unbounded)).copied();
         let mut found = Vec::new();
         let mut last = None;
-        for key @ ItemRef { home, item } in keys.by_ref().take(steps) {
+        for key in keys.by_ref().take(steps) {
             last = Some(key);
-            let revision = self.items.get(&key).map(|stored| stored.record.revision);
-            found.extend(revision.map(|revision| (ItemRef { home, item }, revision)));
+            if let Some(item) = self.items.get(&key) {
+                found.push((key, item.record.revision));
+            }
         }
-        (found, ItemCursor(keys.next().and(last)))
+        let is_at_end = keys.next().is_none();
+        let next = if is_at_end { None } else { last };
+        (found, ItemCursor(next))
     }
 
     /// Returns every item that is not deleted, in the order of their numbers.
     pub fn roll(&self) -> Vec<ItemSummary> {
         let living = self.items.iter().filter(|(_, item)| !item.record.retired);
-        let entry = living.map(|(key, item)| ItemSummary {
+        let summaries = living.map(|(key, item)| ItemSummary {
             name: item.record.name.clone(),
-            item: ItemRef { home: key.home, item: key.item },
+            item: key,
             is_home: item.record.home.is_some(),
             revision: item.record.revision,
             mode: item.record.mode,
             is_going: item.record.home.as_ref().is_some_and(|home| home.deleting.is_some()),
         });
-        entry.collect()
+        summaries.collect()
     }
 
     /// Returns the command that pauses this shard's copy of an item, or `None` if there is no copy.
@@ -63,7 +68,10 @@ impl Ledger {
     #[doc(hidden)]
     pub fn copy_pause(&self, item: ItemRef) -> Option<Configure> {
         let record = &self.items.get(&item)?.record;
-        (record.home.is_none() && !record.retired).then(|| Configure {
+        if record.home.is_some() || record.retired {
+            return None;
+        }
+        Some(Configure {
             mode: Mode::Paused,
             ..record.to_configure(item, record.revision.saturating_add(1))
         })

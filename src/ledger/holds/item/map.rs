@@ -22,27 +22,27 @@ impl<T> ItemMap<T> {
     }
 
     #[inline]
-    pub(crate) fn get(&self, ItemRef { home, item }: &ItemRef) -> Option<&T> {
-        self.homes.get(home)?.get(item.0)
+    pub(crate) fn get(&self, key: &ItemRef) -> Option<&T> {
+        self.homes.get(&key.home)?.get(key.item.0)
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, ItemRef { home, item }: &ItemRef) -> Option<&mut T> {
-        self.homes.get_mut(home)?.get_mut(item.0)
+    pub(crate) fn get_mut(&mut self, key: &ItemRef) -> Option<&mut T> {
+        self.homes.get_mut(&key.home)?.get_mut(key.item.0)
     }
 
     pub(crate) fn contains_key(&self, key: &ItemRef) -> bool {
         self.get(key).is_some()
     }
 
-    pub(crate) fn insert(&mut self, ItemRef { home, item }: ItemRef, value: T) {
-        if self.homes.or_default(home).insert(item.0, value).is_none() {
+    pub(crate) fn insert(&mut self, key: ItemRef, value: T) {
+        if self.homes.or_default(key.home).insert(key.item.0, value).is_none() {
             self.len = self.len.saturating_add(1);
         }
     }
 
-    pub(crate) fn remove(&mut self, ItemRef { home, item }: &ItemRef) -> Option<T> {
-        let removed = self.homes.get_mut(home)?.remove(item.0)?;
+    pub(crate) fn remove(&mut self, key: &ItemRef) -> Option<T> {
+        let removed = self.homes.get_mut(&key.home)?.remove(key.item.0)?;
         self.len = self.len.saturating_sub(1);
         Some(removed)
     }

@@ -133,7 +133,7 @@ pub(crate) struct AdjustmentRecord {
     pub(crate) change: RecordedChange,
     pub(crate) reason: String,
     pub(crate) at: UnixMs,
-    /// The total that a `Change::Set` replaced, from schema version 4 on.
+    /// The total that a `Change::Set` replaced, under `Rule::AdjustmentsStayAsHistory`.
     pub(crate) total_before: Option<u64>,
 }
 
@@ -217,8 +217,11 @@ impl StoredItem {
 
     /// Returns the floor that a bucket owes. Only a region's first bucket can owe any.
     pub(crate) fn floor_owed(&self, bucket: BucketId, region: RegionOrdinal) -> u64 {
-        let first = self.first_of(region).filter(|first| first.bucket == bucket);
-        first.and_then(|_| self.region_of(region)).map_or(0, |region| region.floor.owed())
+        let is_first = self.first_of(region).is_some_and(|first| first.bucket == bucket);
+        if !is_first {
+            return 0;
+        }
+        self.region_of(region).map_or(0, |region| region.floor.owed())
     }
 
     pub(crate) fn place_in_region(&self, placement: &BucketPlacement) -> PlaceInRegion {

@@ -122,7 +122,7 @@ impl ItemNames {
         let used = self
             .tenants
             .iter()
-            .filter(|(_, items)| items.keys().any(|it| !OrderBook::is_named(it)));
+            .filter(|(_, items)| items.keys().any(|name| !OrderBook::is_named(name)));
         used.map(|(tenant, _)| &**tenant)
     }
 
@@ -135,8 +135,8 @@ impl ItemNames {
         self.tenants.values().flat_map(SmallMap::values)
     }
 
-    fn entry(&self, name: &ItemName, ItemRef { home, item }: ItemRef) -> HashedName {
-        HashedName { hash: self.hash(name.borrowed()), home, item }
+    fn entry(&self, name: &ItemName, key: ItemRef) -> HashedName {
+        HashedName { hash: self.hash(name.borrowed()), home: key.home, item: key.item }
     }
 
     fn remove_hashed(&mut self, name: &ItemName, key: ItemRef) {

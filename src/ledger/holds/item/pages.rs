@@ -24,8 +24,12 @@ impl ItemRecord {
         if self.definition.terms.since() > SchemaVersion::FIFTH {
             tagged::encode(&*self.definition.terms, out);
         }
-        out.extend(self.has_moved_quotas.then_some(MOVED_QUOTAS));
-        out.extend(self.is_reopened.then_some(REOPENED));
+        if self.has_moved_quotas {
+            out.push(MOVED_QUOTAS);
+        }
+        if self.is_reopened {
+            out.push(REOPENED);
+        }
     }
 
     pub(crate) fn encode_page(&self) -> Vec<u8> {
@@ -36,26 +40,32 @@ impl ItemRecord {
 
     /// Decodes a record from exactly these bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Option<ItemRecord> {
-        ItemRecord::decode_not_reopened(bytes).or_else(|| {
-            let record = ItemRecord::decode_not_reopened(bytes.strip_suffix(&[REOPENED])?)?;
-            Some(ItemRecord { is_reopened: true, ..record })
-        })
+        if let Some(record) = ItemRecord::decode_not_reopened(bytes) {
+            return Some(record);
+        }
+        let record = ItemRecord::decode_not_reopened(bytes.strip_suffix(&[REOPENED])?)?;
+        Some(ItemRecord { is_reopened: true, ..record })
     }
 
     fn decode_not_reopened(bytes: &[u8]) -> Option<ItemRecord> {
-        ItemRecord::decode_unmarked(bytes).or_else(|| {
-            let record = ItemRecord::decode_unmarked(bytes.strip_suffix(&[MOVED_QUOTAS])?)?;
-            Some(ItemRecord { has_moved_quotas: true, ..record })
-        })
+        if let Some(record) = ItemRecord::decode_unmarked(bytes) {
+            return Some(record);
+        }
+        let record = ItemRecord::decode_unmarked(bytes.strip_suffix(&[MOVED_QUOTAS])?)?;
+        Some(ItemRecord { has_moved_quotas: true, ..record })
     }
 
     fn decode_unmarked(bytes: &[u8]) -> Option<ItemRecord> {
-        value::decode(bytes).or_else(|| {
-            let (mut record, tail) = value::split::<ItemRecord>(bytes)?;
-            let terms: Definition = tagged::decode(tail)?;
-            let needs_tail = terms.since() > SchemaVersion::FIFTH && terms.metadata.is_empty();
-            record.definition.terms = Arc::new(needs_tail.then_some(terms)?);
-            Some(record)
-        })
+        if let Some(record) = value::decode(bytes) {
+            return Some(record);
+        }
+        let (mut record, tail) = value::split::<ItemRecord>(bytes)?;
+        let terms: Definition = tagged::decode(tail)?;
+        let needs_tail = terms.since() > SchemaVersion::FIFTH && terms.metadata.is_empty();
+        if !needs_tail {
+            return None;
+        }
+        record.definition.terms = Arc::new(terms);
+        Some(record)
     }
 }

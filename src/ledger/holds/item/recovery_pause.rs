@@ -1,7 +1,8 @@
 //! Tells the pause that a recovery has put on an item from an operator's own pause.
 //!
-//! The recovery's pause lasts until the item is resumed or closed. Before schema version 8, every
-//! pause of an item that the backup had counts as the recovery's.
+//! The recovery's pause lasts until the item is resumed or closed. Before
+//! [`Rule::ReopeningIsRemembered`], every pause of an item that the backup had counts
+//! as the recovery's.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -13,16 +14,34 @@ use crate::{ItemName, ItemRef, Ledger, Mode, NameRef, Rule, UnixMs};
 
 /// The items at home that [`StoredItem::has_first_pause`], by tenant hash and age. Derived.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct PausedItems(BTreeSet<(u64, UnixMs, ItemRef)>);
+pub(crate) struct PausedItems(BTreeSet<PausedItem>);
+
+/// The order of the fields puts a tenant's items together, oldest first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PausedItem {
+    tenant_hash: u64,
+    created_at: UnixMs,
+    key: ItemRef,
+}
 
 impl PausedItems {
-    pub(crate) fn note(&mut self, key: ItemRef, item @ StoredItem { record, .. }: &StoredItem) {
-        let entry = (xxh3_64(record.name.tenant.as_bytes()), record.created_at, key);
+    /// Adds or removes an item, according to its state.
+    pub(crate) fn note(&mut self, key: ItemRef, item: &StoredItem) {
+        let record = &item.record;
+        let tenant_hash = xxh3_64(record.name.tenant.as_bytes());
+        let entry = PausedItem { tenant_hash, created_at: record.created_at, key };
         if item.has_first_pause() && record.home.is_some() && !record.retired {
             self.0.insert(entry);
         } else {
             self.0.remove(&entry);
         }
+    }
+
+    /// Iterates over the items of all tenants that have this tenant's hash, oldest first.
+    fn candidates(&self, tenant: &str) -> impl Iterator<Item = &PausedItem> {
+        let tenant_hash = xxh3_64(tenant.as_bytes());
+        let first = PausedItem { tenant_hash, created_at: UnixMs(0), key: ItemRef::default() };
+        self.0.range(first..).take_while(move |paused| paused.tenant_hash == tenant_hash)
     }
 }
 
@@ -37,19 +56,38 @@ impl StoredItem {
 impl Ledger {
     /// Notes which items a recovery has just paused. The pause of an earlier recovery lasts too.
     pub fn note_recovery_pause(&mut self, has_paused: &dyn Fn(&ItemName) -> bool) {
-        let is_operators = |StoredItem { record, .. }: &StoredItem| {
-            let was_paused = record.mode == Mode::Paused && !has_paused(&record.name);
-            let is_new = Some(record.created_at) > self.recovered_at() && record.home.is_some();
-            was_paused
-                && (record.is_reopened || (is_new && self.follows(Rule::ReopeningIsRemembered)))
-        };
-        let wrong = self.items.iter().filter(|(_, it)| it.record.is_reopened != is_operators(it));
-        for key in Vec::from_iter(wrong.map(|(key, _)| key)) {
+        let mut outdated = Vec::new();
+        for (key, item) in self.items.iter() {
+            if item.record.is_reopened != self.is_paused_by_operator(item, has_paused) {
+                outdated.push(key);
+            }
+        }
+        for key in outdated {
             if let Some(item) = self.touch_item(key) {
-                item.record.is_reopened ^= true;
+                item.record.is_reopened = !item.record.is_reopened;
             }
         }
         self.finish_entry();
+    }
+
+    /// Returns whether an item has a pause that neither this recovery nor an earlier one has set.
+    fn is_paused_by_operator(
+        &self,
+        item: &StoredItem,
+        has_paused: &dyn Fn(&ItemName) -> bool,
+    ) -> bool {
+        let record = &item.record;
+        if record.mode != Mode::Paused || has_paused(&record.name) {
+            return false;
+        }
+        if record.is_reopened {
+            return true;
+        }
+        if !self.follows(Rule::ReopeningIsRemembered) {
+            return false;
+        }
+        // No earlier recovery can have paused an item that was created after it.
+        record.home.is_some() && Some(record.created_at) > self.recovered_at()
     }
 
     /// Returns whether the recovery's pause lasts on an item of this home shard. Returns `None` if
@@ -61,7 +99,10 @@ impl Ledger {
         }
         let is_empty =
             item.record.layout.len() == 1 && self.buckets_of(key).all(|it| it.stock.units() == 0);
-        (!item.has_first_pause() && !is_empty).then_some(false)
+        if item.has_first_pause() || is_empty {
+            return None;
+        }
+        Some(false)
     }
 
     /// Returns whether the recovery's pause lasts on a tenant, and none of its items is on sale.
@@ -75,9 +116,11 @@ impl Ledger {
 
     /// Returns whether the recovery's pause lasts on any of a tenant's items that are at home here.
     pub fn tenant_awaits_reopening(&self, tenant: &str) -> bool {
-        let hash = xxh3_64(tenant.as_bytes());
-        let paused = self.context.paused_items.0.range((hash, UnixMs(0), ItemRef::default())..);
-        let old = paused.take_while(|it| it.0 == hash && Some(it.1) <= self.recovered_at());
-        old.filter_map(|it| self.live_item(it.2)).any(|it| it.record.name.tenant == tenant)
+        self.context
+            .paused_items
+            .candidates(tenant)
+            .take_while(|paused| Some(paused.created_at) <= self.recovered_at())
+            .filter_map(|paused| self.live_item(paused.key))
+            .any(|item| item.record.name.tenant == tenant)
     }
 }

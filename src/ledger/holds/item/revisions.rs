@@ -1,8 +1,8 @@
 //! Keeps revisions increasing when an item is deleted and recreated.
 //!
 //! An item starts above the last revision of every deleted item of its name, so an old `ETag` never
-//! matches a successor. The state is one bounded page, which exists from the shard's first entry of
-//! schema version 4 on.
+//! matches a successor. The state is one bounded page, which exists from the shard's first entry
+//! under [`Rule::RevisionsOutliveDeletion`] on.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{ItemName, ItemRef, Ledger, Rule};
 
 /// Deleted names that are tracked one by one. At 18 bytes each they fit one page.
 const NAMES_MAX: usize = 512;
-/// The revision assumed for items deleted before version 4, which left no record of theirs.
+/// The revision assumed for items deleted before the rule, which left no record of theirs.
 const UNRECORDED_REVISION: u64 = 1_000_000_000;
 
 /// The last revisions of a shard's deleted items.
@@ -70,13 +70,15 @@ impl Ledger {
 
     /// Raises the last revision of every name, also of those that only a lost log has used.
     pub(crate) fn skip_deleted_revisions(&mut self, step: u64) {
-        if self.follows(Rule::RevisionsOutliveDeletion) {
-            self.revisions.update(&mut self.context, |DeletedRevisions { unlisted, by_name }| {
-                for last in by_name.values_mut().chain([unlisted]) {
-                    *last = last.saturating_add(step);
-                }
-            });
+        if !self.follows(Rule::RevisionsOutliveDeletion) {
+            return;
         }
+        self.revisions.update(&mut self.context, |revisions| {
+            for last in revisions.by_name.values_mut() {
+                *last = last.saturating_add(step);
+            }
+            revisions.unlisted = revisions.unlisted.saturating_add(step);
+        });
     }
 
     pub(crate) fn first_revision(&self, name: &ItemName) -> u64 {
@@ -85,11 +87,13 @@ impl Ledger {
 
     /// Records the revision of an item that is being deleted on its home shard.
     pub(crate) fn record_last_revision(&mut self, key: ItemRef) {
-        let is_tracked = self.follows(Rule::RevisionsOutliveDeletion);
-        let Some(item) = self.items.get(&key).filter(|it| is_tracked && it.record.home.is_some())
-        else {
+        if !self.follows(Rule::RevisionsOutliveDeletion) {
             return;
-        };
+        }
+        let Some(item) = self.items.get(&key) else { return };
+        if item.record.home.is_none() {
+            return;
+        }
         let ItemRecord { name, revision, .. } = &item.record;
         self.revisions.update(&mut self.context, |revisions| revisions.insert(name, *revision));
     }

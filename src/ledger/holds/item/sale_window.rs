@@ -10,16 +10,19 @@ use crate::{ItemRef, Ledger, UnixMs};
 impl StoredItem {
     /// Returns the next moment after `now` at which its sale opens or closes.
     fn next_window_event(&self, now: UnixMs) -> Option<u64> {
+        if self.record.retired {
+            return None;
+        }
         let terms = &self.record.definition.terms;
         let moments = [terms.opens_at, terms.closes_at].into_iter().flatten();
-        moments.filter(|at| !self.record.retired && *at > now).map(|at| at.0).min()
+        moments.filter(|at| *at > now).map(|at| at.0).min()
     }
 }
 
 impl Ledger {
     /// Returns the next moment at which a sale opens or closes, or `None` when none does.
     pub fn next_turn(&self) -> Option<UnixMs> {
-        self.context.window_events.first().map(|first| UnixMs(first.0))
+        self.context.window_events.first().map(|(at, _)| UnixMs(*at))
     }
 
     /// Sets an item's timer to the next start or end of its sale.

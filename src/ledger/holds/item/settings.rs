@@ -93,7 +93,9 @@ impl Ledger {
         self.check_draw(draw.as_ref(), definition, existing)?;
         if let Some(waiting) = waiting {
             waiting.check(definition, buckets)?;
-            existing.map_or(Ok(()), |(key, _)| self.check_counted(key))?;
+            if let Some((key, _)) = existing {
+                self.check_counted(key)?;
+            }
         }
         Ok(())
     }

@@ -15,7 +15,8 @@ pub(crate) struct TotalDelta {
 
 impl HomeRecord {
     /// Changes the total and the region's quota. The caller accounts for the units in a bucket.
-    pub(crate) fn shift_total(&mut self, TotalDelta { raise, lower, region }: TotalDelta) {
+    pub(crate) fn shift_total(&mut self, delta: TotalDelta) {
+        let TotalDelta { raise, lower, region } = delta;
         self.total = self.total.saturating_add(raise).saturating_sub(lower);
         if let Some(plan) = region.and_then(|region| self.plans.get_mut(&region)) {
             plan.shift_quota(raise, lower);
@@ -29,7 +30,7 @@ impl Ledger {
     pub(crate) fn shift_total(&mut self, key: ItemRef, delta: TotalDelta) -> Option<u64> {
         let TotalDelta { raise, lower, .. } = delta;
         let is_no_op = raise == 0 && lower == 0;
-        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
+        if !is_no_op && let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
             bucket.reclaim(lower, &mut self.context);
             bucket.touch(&mut self.context);
             bucket.stock.receive(raise);

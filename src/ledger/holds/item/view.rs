@@ -83,10 +83,12 @@ impl ItemView {
     /// Returns the first schema version whose nodes can read the view. A field that only a later
     /// version sets must raise it. See `format/frozen/codec.rs`.
     pub(crate) fn since(&self) -> SchemaVersion {
-        let of_figures = match (self.untracked_short, self.shelf) {
-            (Some(_), _) => SchemaVersion::SEVENTH,
-            (None, Some(_)) => SchemaVersion::SIXTH,
-            (None, None) => SchemaVersion::FIRST,
+        let of_figures = if self.untracked_short.is_some() {
+            SchemaVersion::SEVENTH
+        } else if self.shelf.is_some() {
+            SchemaVersion::SIXTH
+        } else {
+            SchemaVersion::FIRST
         };
         of_figures.max(self.definition.since())
     }
