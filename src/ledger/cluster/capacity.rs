@@ -78,13 +78,17 @@ impl Ledger {
         if self.counted_items() < most {
             return Ok(());
         }
-        let (limit, advice) = match self.follows(Rule::ItemLimitCanBeRaised) {
-            true => ("reached its limit of ", "Raise it with `holdfast cluster limits`, or close"),
-            false => ("", "Close"),
-        };
+        if !self.follows(Rule::ItemLimitCanBeRaised) {
+            let rule = format!(
+                "cannot be created: its shard has {most} items. Close and delete finished items; \
+                 a deleted item frees its place once its records are erased"
+            );
+            return invalid("item", &rule);
+        }
         let rule = format!(
-            "cannot be created: its shard has {limit}{most} items. {advice} and delete finished \
-             items; a deleted item frees its place once its records are erased"
+            "cannot be created: its shard has reached its limit of {most} items. Raise it with \
+             `holdfast cluster limits`, or close and delete finished items; a deleted item frees \
+             its place once its records are erased"
         );
         invalid("item", &rule)
     }
@@ -109,7 +113,7 @@ impl Ledger {
         self.history_ms() > 0 && self.follows(Rule::OldSalesAreFiled)
     }
 
-    /// Begins the grace period if the switch to the rules of version 8 calls for one.
+    /// Begins the grace period if the switch to [`Rule::SalesAreRetainedAlone`] calls for one.
     pub(crate) fn begin_grace(&mut self) {
         if self.has_overdue_shipment() && !self.has_history() {
             let until = self.now().0.saturating_add(GRACE_DAYS * 86_400_000);
@@ -121,17 +125,19 @@ impl Ledger {
         self.limits.get().0.grace_until.is_some_and(|until| self.now().0 < until)
     }
 
-    /// Returns the operator's warning if version 8 would begin with a grace period on this shard.
-    /// `allows_history` says whether the cluster can then have a history without a regroup.
+    /// Returns the operator's warning if [`Rule::SalesAreRetainedAlone`] would begin with a grace
+    /// period on this shard. `allows_history` says whether the cluster can then have a history
+    /// without a regroup.
     pub fn grace_warning(&self, allows_history: bool) -> Option<String> {
+        if self.follows(Rule::SalesAreRetainedAlone) || !self.has_overdue_shipment() {
+            return None;
+        }
         let verb = if allows_history { "cluster limits --history 3660d" } else { "regroup" };
-        (!self.follows(Rule::SalesAreRetainedAlone) && self.has_overdue_shipment()).then(|| {
-            format!(
-                "Unshipped sales have kept the later sales of their items beyond the retention. \
-                 Version 8 forgets those later sales after {GRACE_DAYS} days. To keep them, run \
-                 `holdfast {verb}` within that time"
-            )
-        })
+        Some(format!(
+            "Unshipped sales have kept the later sales of their items beyond the retention. \
+             Version 8 forgets those later sales after {GRACE_DAYS} days. To keep them, run \
+             `holdfast {verb}` within that time"
+        ))
     }
 
     /// Returns the shortest retention of sales that this shard has ever had, in ms.

@@ -226,15 +226,19 @@ impl Ledger {
         let rule = "must be in the future when a draw is added";
         require(is_ahead(definition.opens_at), "sale.opens_at", rule)?;
         let Some((key, StoredItem { record, .. })) = existing else { return Ok(()) };
-        let is_unused =
-            self.buckets_of(key).all(|bucket| match self.follows(Rule::DrawNeedsUnusedItem) {
-                true => bucket.earlier_use() != ItemUse::Holds,
-                false => bucket.is_forgotten() && bucket.stock.sold() == 0,
-            });
+        let is_unused = self.buckets_of(key).all(|bucket| self.is_unused_for_draw(bucket));
         require(is_unused, "draw", "cannot be added to an item that has had holds")?;
         // The home shard does not know the holds of the other shards.
         let is_known = record.layout.len() <= 1 || is_ahead(record.definition.terms.opens_at);
         require(is_known, "draw", "cannot be added to a spread item whose sale has opened")
+    }
+
+    /// Returns whether a bucket's past allows its item to get a draw.
+    fn is_unused_for_draw(&self, bucket: &Bucket) -> bool {
+        if !self.follows(Rule::DrawNeedsUnusedItem) {
+            return bucket.is_forgotten() && bucket.stock.sold() == 0;
+        }
+        bucket.earlier_use() != ItemUse::Holds
     }
 }
 

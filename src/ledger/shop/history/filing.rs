@@ -63,20 +63,29 @@ impl Ledger {
         let is_abandoned = head.status == RecordStatus::Expired
             && !head.names_substitute()
             && !head.has_returned_units();
-        let was_here = |LinePart { cart, .. }| {
-            !self.follows(Rule::DistantBundleIsFiledAlone)
-                || self.buckets.contains_key(&cart.address().bucket)
-        };
-        let is_orphan = head.parts.get().is_some_and(was_here) && head.has_bundle_parts();
+        let is_orphan = self.is_orphaned_bundle(head);
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
+    }
+
+    /// Returns whether a bundle is the line of a cart, and has no row without that cart.
+    fn is_orphaned_bundle(&self, record: &HoldRecord<'_>) -> bool {
+        let Some(LinePart { cart, .. }) = record.parts.get() else { return false };
+        if !record.has_bundle_parts() {
+            return false;
+        }
+        if !self.follows(Rule::DistantBundleIsFiledAlone) {
+            return true;
+        }
+        self.buckets.contains_key(&cart.address().bucket)
     }
 
     /// Returns whether a bundle has a row of its own, so that its absent parts may be filed.
     pub(crate) fn is_filed_alone(&self, bundle: &HoldRecord<'_>) -> bool {
-        let is_distant = |LinePart { cart, .. }| !self.buckets.contains_key(&cart.address().bucket);
-        self.follows(Rule::DistantBundleIsFiledAlone)
-            && self.has_history()
-            && bundle.parts.get().is_some_and(is_distant)
+        if !self.follows(Rule::DistantBundleIsFiledAlone) || !self.has_history() {
+            return false;
+        }
+        let Some(LinePart { cart, .. }) = bundle.parts.get() else { return false };
+        !self.buckets.contains_key(&cart.address().bucket)
     }
 
     pub(crate) fn fits_row(row: &[HoldRef<'_>]) -> bool {

@@ -108,10 +108,11 @@ impl Command {
 impl OrderRef<'_> {
     /// Returns whether the order is paid, and its commands must carry some of its lines.
     pub(crate) fn has_distant_lines(self, ledger: &Ledger) -> bool {
+        if !ledger.follows(Rule::DistantLinesActAtOnce) {
+            return false;
+        }
         let record = &self.head.record;
-        ledger.follows(Rule::DistantLinesActAtOnce)
-            && record.confirmed > 0
-            && record.parts.get().is_some_and(|cart| !ledger.has_all_lines(&cart))
+        record.confirmed > 0 && record.parts.get().is_some_and(|cart| !ledger.has_all_lines(&cart))
     }
 
     /// Returns the carried lines, unless they are missing or outdated.

@@ -76,9 +76,10 @@ impl Ledger {
             let bucket = stored.bucket_of_line(key, line.region.as_deref());
             let credit = order.credit_in(bucket);
             let needs_missing_units = |credit: &BucketCredit| {
-                self.follows(Rule::ShortItemIsChosenLast)
-                    && self.is_short(bucket)
-                    && plan(name, bucket, Some(&without_units(credit))).is_err()
+                if !self.follows(Rule::ShortItemIsChosenLast) {
+                    return false;
+                }
+                self.is_short(bucket) && plan(name, bucket, Some(&without_units(credit))).is_err()
             };
             let mut refusal = match plan(name, bucket, credit) {
                 Ok(planned) if credit.is_some_and(needs_missing_units) => {
@@ -134,6 +135,9 @@ impl Ledger {
     /// Returns whether the item's other buckets on this shard can complete `quantity` units in the
     /// bucket `at`, beside the order's other lines.
     fn can_borrow(&self, at: BucketRef, quantity: u64, order: &PlacePlan) -> bool {
+        if !self.follows(Rule::ChoiceCountsBorrowableUnits) {
+            return false;
+        }
         let now = self.now().0;
         let given_back = order.credit_in(at).map_or(0, |credit| credit.units);
         let within_reach = self.buckets_of(at.item_ref()).map(|bucket| {
@@ -144,8 +148,7 @@ impl Ledger {
             unused.min(bucket.stock.lendable(bucket.due(now)))
         });
         let needed = quantity.saturating_add(order.units_of(at));
-        self.follows(Rule::ChoiceCountsBorrowableUnits)
-            && within_reach.fold(0, u64::saturating_add) >= needed
+        within_reach.fold(0, u64::saturating_add) >= needed
     }
 
     fn is_short(&self, key: BucketRef) -> bool {

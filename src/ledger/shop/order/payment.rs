@@ -98,14 +98,15 @@ impl Ledger {
     }
 
     /// Returns the book's setting of this name, if it applies to the order with its new `parts`.
-    /// Before schema version 9, it applies only if all lines are local.
     fn hold_for_payment_ms(&self, at: RecordAddress, parts: &OwnedParts) -> Option<u64> {
         let mut head = self.head_at(at)?;
         let allowed_ms = head.item.settings().hold_for_payment_ms?;
         head.record.parts = parts.borrowed();
-        let applies = self.follows(Rule::DistantOrderHoldsForPayment)
-            || OrderRef { head: &head }.is_local(self);
-        applies.then_some(allowed_ms)
+        let order = OrderRef { head: &head };
+        if !self.follows(Rule::DistantOrderHoldsForPayment) && !order.is_local(self) {
+            return None;
+        }
+        Some(allowed_ms)
     }
 
     /// Stores an order's deadline in its head and its local lines as the latest possible one, if it

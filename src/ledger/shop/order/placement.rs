@@ -164,9 +164,13 @@ impl Ledger {
         let same_lines = request.check_same_lines(order, now);
         let same_request = self.check_same_request(retry, head, same_lines);
 
+        if !self.follows(Rule::ExpiredOrderCanBeRenewed) {
+            same_request?;
+            return self.replay(head);
+        }
         let is_undecided =
             matches!(head.record.status_at(now), RecordStatus::Held | RecordStatus::Expired);
-        if is_undecided && self.follows(Rule::ExpiredOrderCanBeRenewed) {
+        if is_undecided {
             return self.plan_repeat(place, order, same_request);
         }
         same_request?;

@@ -182,14 +182,16 @@ impl OrderRef<'_> {
             && ledger.items_of_local_lines(record).all(is_only_here)
     }
 
-    /// Returns whether one command changes or returns all lines. Under schema version 8, a spread
-    /// item prevents that unless the order was changed before.
+    /// Returns whether one command changes or returns all lines.
     pub(crate) fn acts_at_once(self, ledger: &Ledger) -> bool {
-        if ledger.follows(Rule::DistantLinesActAtOnce) {
-            return ledger.keeps_tenants_whole();
+        if !ledger.follows(Rule::LocalOrderActsAtOnce) {
+            return false;
         }
-        ledger.follows(Rule::LocalOrderActsAtOnce)
-            && (self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger))
+        if !ledger.follows(Rule::DistantLinesActAtOnce) {
+            // A spread item prevents it, unless the order was changed before.
+            return self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger);
+        }
+        ledger.keeps_tenants_whole()
     }
 
     /// Returns whether the gate cannot judge a command, because its entry settles the lines first.

@@ -108,16 +108,16 @@ impl OrderRef<'_> {
     /// Marks a new order's distant lines as done if their items never ship. Otherwise they would
     /// keep the order on the list.
     pub(crate) fn mark_unshippable(self, ledger: &Ledger, parts: &mut OwnedParts) {
+        if !ledger.follows(Rule::UnshippableDistantLineIsDone) {
+            return;
+        }
         let mut lines = DistantLines::default();
         for (number, LineSite { bucket, .. }) in self.distant_sites(ledger) {
             if ledger.live_item(bucket.item_ref()).is_some_and(|item| !item.ships()) {
                 lines.done.insert(number);
             }
         }
-        if !lines.done.is_empty()
-            && ledger.follows(Rule::UnshippableDistantLineIsDone)
-            && ledger.keeps_tenants_whole()
-        {
+        if !lines.done.is_empty() && ledger.keeps_tenants_whole() {
             parts.set(&lines);
         }
     }

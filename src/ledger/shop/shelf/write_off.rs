@@ -20,11 +20,14 @@ impl Bucket {
 }
 
 impl Ledger {
-    /// Refuses a write-off on an item of several buckets before schema version 9.
+    /// Allows every write-off. Before [`Rule::SpreadItemMayWriteOff`], the item needed one bucket.
     pub(crate) fn check_write_off(&self, item: &StoredItem) -> Checked<()> {
-        let has_all_stock_here = item.record.home.is_some() && item.record.layout.len() == 1;
-        let rule = "must be true on an item of several buckets: return, then adjust by `delta`";
-        require(has_all_stock_here || self.follows(Rule::SpreadItemMayWriteOff), "restock", rule)
+        if !self.follows(Rule::SpreadItemMayWriteOff) {
+            let has_all_stock_here = item.record.home.is_some() && item.record.layout.len() == 1;
+            let rule = "must be true on an item of several buckets: return, then adjust by `delta`";
+            return require(has_all_stock_here, "restock", rule);
+        }
+        Ok(())
     }
 
     /// Runs `give_back`, which returns sold units of the record at `at`, and takes those units off
