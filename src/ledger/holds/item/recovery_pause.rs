@@ -1,8 +1,8 @@
 //! Tells the pause that a recovery has put on an item from an operator's own pause.
 //!
 //! The recovery's pause lasts until the item is resumed or closed. Before
-//! [`Rule::ReopeningIsRemembered`], every pause of an item that the backup had counts
-//! as the recovery's.
+//! [`Rule::ReopeningIsRemembered`], every pause of an item that the backup had counts as the
+//! recovery's.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
