@@ -82,7 +82,7 @@ impl<'a> RunMember<'a> {
 
     /// Appends the record of the new hold.
     fn encode(&self, template: &RecordTemplate, out: &mut Vec<u8>) {
-        template.encode((self.key, self.buyer, self.reference), self.quantity, out);
+        template.encode(self.key, self.buyer, self.reference, self.quantity, out);
     }
 
     /// Rebuilds the placement, taking the shared fields from `first`.

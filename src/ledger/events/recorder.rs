@@ -187,7 +187,7 @@ impl EventRecorder {
         self.select(bucket);
         self.holds.push(tag::RUN);
         self.scratch.clear();
-        template.encode((NO_KEY, None, None), 1, &mut self.scratch);
+        template.encode(NO_KEY, None, None, 1, &mut self.scratch);
         put_bytes(&mut self.holds, &self.scratch);
     }
 

@@ -98,15 +98,17 @@ pub(crate) struct RecentSales {
     pub(crate) complete_from: UnixMs,
     tenants: BTreeMap<Box<str>, SalesSeries>,
     items: ItemMap<SalesSeries>,
-    /// The second of the last sweep, and the item with which the next one begins.
-    swept: (u64, ItemRef),
+    /// The second of the last sweep.
+    swept_second: u64,
+    /// The item with which the next sweep begins.
+    sweep_from: ItemRef,
 }
 
 impl RecentSales {
     /// Notes that an entry has raised an item's sold units.
     pub(crate) fn record(&mut self, item: ItemRef, tenant: &str, units: u64, now: UnixMs) {
         let point = SalesPoint { second: now.0 / 1000, units };
-        if point.second != self.swept.0 {
+        if point.second != self.swept_second {
             self.sweep(point.second);
         }
         match self.items.get_mut(&item) {
@@ -127,12 +129,13 @@ impl RecentSales {
     /// Frees some of the series that have had no sale for an hour.
     #[cold]
     fn sweep(&mut self, second: u64) {
-        let (last, from) = self.swept;
-        if last / 60 != second / 60 {
+        let from = self.sweep_from;
+        if self.swept_second / 60 != second / 60 {
             self.tenants.retain(|_, series| !series.is_outdated(second));
         }
         let next = self.items.iter_from(from).nth(SWEPT_MAX).map(|(key, _)| key);
-        self.swept = (second, next.unwrap_or_default());
+        self.swept_second = second;
+        self.sweep_from = next.unwrap_or_default();
         let items = self.items.iter_from(from).take(SWEPT_MAX);
         let outdated = items.filter(|(_, series)| series.is_outdated(second));
         let outdated: Vec<ItemRef> = outdated.map(|(key, _)| key).collect();

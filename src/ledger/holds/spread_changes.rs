@@ -50,8 +50,7 @@ impl SpreadChanges {
 
     /// Takes up to `limit` items whose layout may have changed.
     pub fn take_layouts(&mut self, limit: usize) -> Vec<ItemRef> {
-        let keys = std::iter::from_fn(|| self.layouts.pop_last()).take(limit);
-        keys.map(|ItemRef { home, item }| ItemRef { home, item }).collect()
+        std::iter::from_fn(|| self.layouts.pop_last()).take(limit).collect()
     }
 
     /// Takes up to `limit` changed buckets, with their held and sold units before the change.

@@ -26,8 +26,14 @@ pub struct ActivityRank {
 pub(crate) struct TotalsShare {
     /// The [`counters`] after the first.
     counters: [u64; 6],
-    /// The hash of the tenant, and the rank.
-    ranked: Option<(u64, ActivityRank)>,
+    ranked: Option<RankInTenant>,
+}
+
+/// A bucket's place in the ranking, which keeps each tenant's buckets together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct RankInTenant {
+    tenant_hash: u64,
+    rank: ActivityRank,
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +50,7 @@ pub(crate) struct RunningTotals {
     /// Remembered holds by tenant, without the retained ones. Never zero.
     holds: BTreeMap<Box<str>, u64>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
-    ranking: BTreeSet<((u64, ActivityRank), BucketRef)>,
+    ranking: BTreeSet<(RankInTenant, BucketRef)>,
     pub(crate) sales: RecentSales,
 }
 
@@ -52,8 +58,11 @@ impl TotalsShare {
     pub(crate) const NONE: TotalsShare = TotalsShare { counters: [0; 6], ranked: None };
 }
 
-fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 7] {
-    let available = stock.available().saturating_sub(bucket.stock.excess());
+/// Returns a bucket's available, held and sold units, and then the numbers of its held, sold, ended
+/// and retained records.
+fn counters(bucket: &Bucket) -> [u64; 7] {
+    let Bucket { stock, holds, .. } = bucket;
+    let available = stock.available().saturating_sub(stock.excess());
     let counts = holds.counts;
     let [available, held, sold] =
         if bucket.has_stock() { [available, stock.held(), stock.sold()] } else { [0; 3] };
@@ -101,8 +110,9 @@ impl RunningTotals {
         let [old_held, old_sold, ..] = std::mem::replace(&mut share.counters, of_holds);
         let magnitude = held.saturating_add(sold).max(1).ilog10();
         let rank = ActivityRank { minute: now.0 / 60_000, magnitude };
-        if (held, sold) != (old_held, old_sold) && share.ranked.is_none_or(|old| old.1 != rank) {
-            let ranked = (xxh3_64(tenant.as_bytes()), rank);
+        let have_units_changed = held != old_held || sold != old_sold;
+        if have_units_changed && share.ranked.is_none_or(|old| old.rank != rank) {
+            let ranked = RankInTenant { tenant_hash: xxh3_64(tenant.as_bytes()), rank };
             if let Some(old) = share.ranked.replace(ranked) {
                 self.ranking.remove(&(old, bucket.key));
             }
@@ -199,15 +209,18 @@ impl Ledger {
     /// Returns the names of up to `limit` of a tenant's items with holds here, the busiest first.
     #[doc(hidden)]
     pub fn busiest_items(&self, tenant: &str, limit: usize) -> Vec<(ActivityRank, String)> {
-        let hash = xxh3_64(tenant.as_bytes());
-        let bound = |minute| ((hash, ActivityRank { minute, magnitude: 0 }), BucketRef::default());
+        let tenant_hash = xxh3_64(tenant.as_bytes());
+        let bound = |minute| {
+            let rank = ActivityRank { minute, magnitude: 0 };
+            (RankInTenant { tenant_hash, rank }, BucketRef::default())
+        };
         let ranked = self.context.totals.ranking.range(bound(0)..bound(u64::MAX)).rev();
         let mut seen = BTreeSet::new();
-        let items = ranked.filter_map(|((_, rank), bucket)| {
+        let items = ranked.filter_map(|(place, bucket)| {
             let key = bucket.item_ref();
             let record = &self.items.get(&key)?.record;
             let is_wanted = record.name.tenant == tenant && !record.retired && seen.insert(key);
-            is_wanted.then(|| (*rank, record.name.item.clone()))
+            is_wanted.then(|| (place.rank, record.name.item.clone()))
         });
         items.take(limit).collect()
     }
@@ -220,7 +233,9 @@ impl Ledger {
             let tenant = item.map_or("", |item| &item.record.name.tenant);
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }
-        self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
+        for (key, item) in self.items.iter() {
+            totals.count_item(key, item);
+        }
         let [.., holds_sold, holds_ended, _] = totals.sums;
         if holds_sold > 0 || holds_ended > 0 {
             totals.sales.complete_from = self.context.now;

@@ -10,7 +10,14 @@ use crate::holds::key::hashes::slot_of;
 use crate::{BucketId, BucketRef, ItemNumber, ItemRef, ShardId};
 
 /// A [`LedgerContext::buyer_term`] and a bucket, in 16 bytes.
-pub(crate) type BuyerEntry = (u32, ShardId, ItemNumber, BucketId);
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BuyerEntry {
+    term: u32,
+    // A nested `BucketRef` would add its padding.
+    home: ShardId,
+    item: ItemNumber,
+    bucket: BucketId,
+}
 
 /// Takes the place of a buyer's hash in the entry of a large slot.
 const ANY_BUYER: u64 = 0;
@@ -37,8 +44,10 @@ impl LedgerContext {
         [self.hasher.buyer(buyer), ANY_BUYER].into_iter().flat_map(move |buyer| {
             let term = self.buyer_term(tenant, slot, buyer);
             // No item has the number 0.
-            let all = self.buyers.ascending_after((term, ShardId(0), ItemNumber(0), BucketId(0)));
-            all.take_while(move |it| it.0 == term).map(|(_, home, item, _)| ItemRef { home, item })
+            let start = BuyerEntry { term, ..BuyerEntry::default() };
+            let entries = self.buyers.ascending_after(start);
+            let entries = entries.take_while(move |entry| entry.term == term);
+            entries.map(|entry| ItemRef { home: entry.home, item: entry.item })
         })
     }
 }
@@ -62,8 +71,15 @@ impl Bucket {
     /// Removes the entry of a record that has just gone, unless another record needs it.
     pub(super) fn unlist_buyer(&self, slot: u16, buyer: Option<u64>, context: &mut LedgerContext) {
         let Some(records) = self.slot(slot) else { return };
-        let gone = if records.is_small() { buyer } else { records.is_empty().then_some(ANY_BUYER) };
-        let Some(entry) = gone.map(|it| self.buyer_entry(slot, it, context)) else { return };
+        let gone = if records.is_small() {
+            let Some(buyer) = buyer else { return };
+            buyer
+        } else if records.is_empty() {
+            ANY_BUYER
+        } else {
+            return;
+        };
+        let entry = self.buyer_entry(slot, gone, context);
         let mut others = records.records_from(0).filter_map(|(_, it)| it.buyer);
         if others.all(|it| self.buyer_entry(slot, context.hasher.buyer(it), context) != entry) {
             context.buyers.remove(entry);
@@ -72,6 +88,6 @@ impl Bucket {
 
     fn buyer_entry(&self, slot: u16, buyer: u64, context: &LedgerContext) -> BuyerEntry {
         let BucketRef { home, item, bucket } = self.key;
-        (context.buyer_term(self.tenant_hash, slot, buyer), home, item, bucket)
+        BuyerEntry { term: context.buyer_term(self.tenant_hash, slot, buyer), home, item, bucket }
     }
 }

@@ -4,6 +4,7 @@ use super::Bucket;
 use crate::context::{LedgerContext, reschedule};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::holds::slot::buyer_counts::BuyerShare;
+use crate::holds::slot::expiry_queue::Expiry;
 use crate::stock::{TakenUnits, shift};
 
 /// One record's contribution to the bucket's sums.
@@ -135,32 +136,33 @@ impl Bucket {
         if let Some(buyer) = buyer
             && before.share() != after.share()
         {
-            records.count(buyer, sequence, (before.share(), after.share()), &mut self.fault);
+            records.count(buyer, sequence, before.share(), after.share(), &mut self.fault);
         }
         if before.deadline == after.deadline {
             return;
         }
-        if let (None, Some(at)) = (before.deadline, after.deadline)
-            && records.is_due_by(at)
+        if before.deadline.is_none()
+            && let Some(deadline) = after.deadline
+            && records.is_due_by(deadline)
         {
             // The common case: a new hold that does not change the slot's earliest deadline.
-            return records.schedule_expiry((at, sequence));
+            return records.schedule_expiry(Expiry { deadline, sequence });
         }
-        let was = records.first_due().map(|first| first.0);
-        if let Some(at) = before.deadline {
-            records.cancel_expiry((at, sequence));
+        let first_before = records.first_due().map(|first| first.deadline);
+        if let Some(deadline) = before.deadline {
+            records.cancel_expiry(Expiry { deadline, sequence });
         }
-        if let Some(at) = after.deadline {
-            records.schedule_expiry((at, sequence));
+        if let Some(deadline) = after.deadline {
+            records.schedule_expiry(Expiry { deadline, sequence });
         }
-        let is = records.first_due().map(|first| first.0);
-        if was != is {
+        let first_after = records.first_due().map(|first| first.deadline);
+        if first_before != first_after {
             let earliest = self.next_due();
-            if let Some(at) = is {
-                self.holds.due_order.insert((at, slot), ());
+            if let Some(deadline) = first_after {
+                self.holds.due_order.insert((deadline, slot), ());
             }
-            if let Some(at) = was {
-                self.holds.due_order.remove(&(at, slot));
+            if let Some(deadline) = first_before {
+                self.holds.due_order.remove(&(deadline, slot));
             }
             reschedule(&mut context.due, self.key, earliest, self.next_due());
         }

@@ -26,8 +26,16 @@ pub(crate) struct Deadlines {
 #[derive(Debug, Default)]
 struct DeadlineCell {
     units: u64,
-    /// (offset within the cell, units), sorted.
-    moments: SmallVec<[(u8, u64); 1]>,
+    /// Sorted by offset.
+    moments: SmallVec<[Moment; 1]>,
+}
+
+/// The units that are due in one millisecond.
+#[derive(Debug)]
+struct Moment {
+    /// The time since the start of the cell, in ms.
+    offset: u8,
+    units: u64,
 }
 
 impl Deadlines {
@@ -44,9 +52,11 @@ impl Deadlines {
         let cell = self.cells.or_default(at / CELL_MS);
         cell.units = cell.units.saturating_add(units);
         let offset = (at % CELL_MS) as u8;
-        match cell.moments.binary_search_by_key(&offset, |moment| moment.0) {
-            Ok(found) => cell.moments[found].1 = cell.moments[found].1.saturating_add(units),
-            Err(place) => cell.moments.insert(place, (offset, units)),
+        match cell.moments.binary_search_by_key(&offset, |moment| moment.offset) {
+            Ok(found) => {
+                cell.moments[found].units = cell.moments[found].units.saturating_add(units)
+            }
+            Err(place) => cell.moments.insert(place, Moment { offset, units }),
         }
         if at <= self.counted_to {
             self.due = self.due.saturating_add(units);
@@ -67,9 +77,9 @@ impl Deadlines {
         let Some(cell) = self.cells.get_mut(&number) else { return };
         cell.units = cell.units.saturating_sub(units);
         let offset = (at % CELL_MS) as u8;
-        if let Ok(found) = cell.moments.binary_search_by_key(&offset, |moment| moment.0) {
-            cell.moments[found].1 = cell.moments[found].1.saturating_sub(units);
-            if cell.moments[found].1 == 0 {
+        if let Ok(found) = cell.moments.binary_search_by_key(&offset, |moment| moment.offset) {
+            cell.moments[found].units = cell.moments[found].units.saturating_sub(units);
+            if cell.moments[found].units == 0 {
                 cell.moments.remove(found);
             }
         }
@@ -110,10 +120,10 @@ impl Deadlines {
                 continue;
             }
             let start = number.saturating_mul(CELL_MS);
-            for (offset, sum) in &cell.moments {
-                let at = start.saturating_add(u64::from(*offset));
+            for moment in &cell.moments {
+                let at = start.saturating_add(u64::from(moment.offset));
                 if at > self.counted_to && at <= now {
-                    units = units.saturating_add(*sum);
+                    units = units.saturating_add(moment.units);
                 }
             }
         }

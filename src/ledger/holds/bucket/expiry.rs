@@ -10,11 +10,31 @@ use super::Bucket;
 use crate::context::LedgerContext;
 use crate::holds::record::RecordStatus;
 use crate::holds::slot::HoldSlot;
+use crate::holds::slot::expiry_queue::Expiry;
 use crate::{BucketId, BucketRef, Ledger};
 
 /// The sweep budget of an entry that carries none, in holds. A command that needs more is refused;
 /// its retry finds more units swept. Part of the log format.
 pub(crate) const SWEPT_FOR_COMMANDS_MAX: u32 = 2_048;
+
+/// A slot's next hold in a merge of several slots. The order of the fields is that of sweeping.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct NextHold {
+    deadline: u64,
+    slot: u16,
+    sequence: u64,
+}
+
+impl NextHold {
+    fn of(slot: u16, expiry: Expiry) -> NextHold {
+        NextHold { deadline: expiry.deadline, slot, sequence: expiry.sequence }
+    }
+
+    /// Returns whether the hold is swept before any of a slot whose earliest deadline is given.
+    fn precedes(self, deadline: u64, slot: u16) -> bool {
+        (self.deadline, self.slot) < (deadline, slot)
+    }
+}
 
 impl Bucket {
     /// Returns the units of holds that are past their deadline but not yet swept.
@@ -49,7 +69,7 @@ impl Bucket {
 
     /// Returns the earliest deadline of a live hold, due ones included.
     pub(crate) fn next_due(&self) -> Option<u64> {
-        self.holds.due_order.first_key().map(|first| first.0)
+        self.holds.due_order.first_key().map(|&(deadline, _)| deadline)
     }
 
     /// Returns [`Bucket::sellable`]. If freeing `units` would take more than `sweeps` sweeps,
@@ -69,60 +89,67 @@ impl Bucket {
         self.within(self.free(now), now, units, sweeps)
     }
 
+    /// Returns `free`, or fewer units if `sweeps` sweeps do not make `units` available.
     fn within(&self, free: u64, now: u64, units: u64, sweeps: u32) -> u64 {
         let needed = units.saturating_sub(self.stock.available());
         // A due hold has at least one unit.
         if units > free || needed <= u64::from(sweeps) {
             return free;
         }
-        let swept = self.first_due(now, needed, sweeps);
+        let swept = self.sum_first_due(now, needed, sweeps);
         if swept >= needed { free } else { self.stock.available().saturating_add(swept) }
     }
 
     /// Sums the earliest due holds, stopping after `holds` holds or on reaching `units`.
-    fn first_due(&self, now: u64, units: u64, holds: u32) -> u64 {
+    fn sum_first_due(&self, now: u64, units: u64, holds: u32) -> u64 {
         // Slots join the merge as their earliest deadline comes up.
-        let mut slots =
-            self.holds.due_order.range(..=(now, u16::MAX)).map(|(slot, ())| slot).peekable();
+        let due_slots = self.holds.due_order.range(..=(now, u16::MAX));
+        let mut due_slots = due_slots.map(|(entry, ())| *entry).peekable();
         let mut cursors = BTreeMap::new();
-        let mut heads = BinaryHeap::new();
+        let mut merge = BinaryHeap::<Reverse<NextHold>>::new();
         let mut sum = 0_u64;
         for _ in 0..holds {
-            let next = heads.peek().map(|Reverse((at, slot, _))| (*at, *slot));
-            while let Some(first) = slots.next_if(|first| next.is_none_or(|next| **first <= next)) {
-                if let Some(slot) = self.slot(first.1) {
-                    let cursor = cursors.entry(first.1).or_insert_with(|| slot.cursor());
-                    let due = slot.step(cursor);
-                    heads.extend(due.map(|(at, sequence)| Reverse((at, first.1, sequence))));
+            let earliest = merge.peek().map(|Reverse(hold)| *hold);
+            while let Some(&(deadline, number)) = due_slots.peek() {
+                if earliest.is_some_and(|hold| hold.precedes(deadline, number)) {
+                    break;
                 }
-                if next.is_none() {
+                due_slots.next();
+                if let Some(slot) = self.slot(number) {
+                    let cursor = cursors.entry(number).or_insert_with(|| slot.cursor());
+                    if let Some(expiry) = slot.step(cursor) {
+                        merge.push(Reverse(NextHold::of(number, expiry)));
+                    }
+                }
+                if earliest.is_none() {
                     break;
                 }
             }
-            let Some(Reverse((_, number, sequence))) = heads.pop() else { break };
-            let Some(slot) = self.slot(number) else { continue };
-            sum = sum.saturating_add(slot.summary(sequence).map_or(0, |summary| summary.open()));
+            let Some(Reverse(hold)) = merge.pop() else { break };
+            let Some(slot) = self.slot(hold.slot) else { continue };
+            let held = slot.summary(hold.sequence).map_or(0, |summary| summary.open());
+            sum = sum.saturating_add(held);
             if sum >= units {
                 break;
             }
-            let next = cursors.get_mut(&number).and_then(|cursor| slot.step(cursor));
-            let next = next.filter(|next| next.0 <= now);
-            heads.extend(next.map(|(at, sequence)| Reverse((at, number, sequence))));
+            if let Some(cursor) = cursors.get_mut(&hold.slot)
+                && let Some(expiry) = slot.step(cursor)
+                && expiry.deadline <= now
+            {
+                merge.push(Reverse(NextHold::of(hold.slot, expiry)));
+            }
         }
         sum
     }
 
     /// Sweeps the earliest due hold. Returns false if no hold is due.
     pub(crate) fn sweep_first(&mut self, context: &mut LedgerContext) -> bool {
-        let now = context.now.0;
-        let Some((_, slot)) = self.holds.due_order.first_key().filter(|first| first.0 <= now)
-        else {
+        let Some(&(deadline, slot)) = self.holds.due_order.first_key() else { return false };
+        if context.now.0 < deadline {
             return false;
-        };
-        let slot = *slot;
-        let first = self.slot(slot).and_then(HoldSlot::first_due);
-        let Some((_, sequence)) = first else { return false };
-        self.sweep(slot, sequence, context);
+        }
+        let Some(first) = self.slot(slot).and_then(HoldSlot::first_due) else { return false };
+        self.sweep(slot, first.sequence, context);
         true
     }
 
@@ -135,8 +162,10 @@ impl Bucket {
 
     /// Sweeps for a command until `units` are available; see [`Bucket::reachable`].
     pub(crate) fn reclaim(&mut self, units: u64, context: &mut LedgerContext) {
-        while self.stock.available() < units && context.sweeps_left > 0 && self.sweep_first(context)
-        {
+        while self.stock.available() < units && context.sweeps_left > 0 {
+            if !self.sweep_first(context) {
+                return;
+            }
             context.sweeps_left = context.sweeps_left.saturating_sub(1);
         }
     }

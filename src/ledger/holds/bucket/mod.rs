@@ -8,6 +8,7 @@ pub(crate) mod buyers;
 mod contribution;
 pub(crate) mod deadlines;
 pub(crate) mod expiry;
+mod generations;
 mod holds;
 pub(crate) mod map;
 pub(crate) mod pages;

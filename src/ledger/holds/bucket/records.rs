@@ -4,6 +4,7 @@
 //! through here. `contribution.rs` then moves its units, and `shop/record_indexes.rs` tells the
 //! shop's features.
 
+use super::generations::Stage;
 use super::{Bucket, Contribution, HOUR_MS};
 use crate::RecordAddress;
 use crate::context::LedgerContext;
@@ -35,10 +36,11 @@ impl Bucket {
         }
         let contribution = Contribution::of(&record);
         self.account(Contribution::default(), contribution);
+        let at = RecordAddress { bucket: self.key, slot, sequence };
         if let Some(events) = &mut context.events {
-            events.hold(RecordAddress { bucket: self.key, slot, sequence }, None, &record);
+            events.hold(at, None, &record);
         }
-        self.take_seats(RecordAddress { bucket: self.key, slot, sequence }, &record, context);
+        self.take_seats(at, &record, context);
         self.index_record(hashes, sequence, &record, contribution, context);
         sequence
     }
@@ -66,11 +68,14 @@ impl Bucket {
         for (position, bytes) in entries.by_ref() {
             let sequence = first.checked_add(position)?;
             let record = HoldRecord::decode(bytes)?;
-            let empty = record.status == RecordStatus::Held && record.quantity == 0;
-            if empty || position < least || sequence == 0 || sequence == u64::MAX {
+            if record.status == RecordStatus::Held && record.quantity == 0 {
                 return None;
             }
-            if std::mem::replace(newest, record.placed_at) > record.placed_at {
+            if position < least || sequence == 0 || sequence == u64::MAX {
+                return None;
+            }
+            let previous = std::mem::replace(newest, record.placed_at);
+            if record.placed_at < previous {
                 return None;
             }
             least = position.saturating_add(1);
@@ -78,14 +83,8 @@ impl Bucket {
             context.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let contribution = Contribution::of(&record);
             self.count(Contribution::default(), contribution);
-            let hashes = context.hasher.hashes(record.buyer, record.key);
-            self.index_record(
-                KeyHashes { slot, ..hashes },
-                sequence,
-                &record,
-                contribution,
-                context,
-            );
+            let hashes = KeyHashes { slot, ..context.hasher.hashes(record.buyer, record.key) };
+            self.index_record(hashes, sequence, &record, contribution, context);
             if planted(Fault::ReceiptsLostAtLoad)
                 && contribution.taken().sum() == 0
                 && let Some(records) = self.holds.slots.get_mut(slot)
@@ -107,7 +106,7 @@ impl Bucket {
     ) {
         let KeyHashes { slot, fragment, buyer, .. } = hashes;
         if !contribution.is_retained {
-            self.join_generation(record.compacted, record.placed_at / HOUR_MS);
+            self.join_generation(Stage::of(record), record.placed_at / HOUR_MS);
         }
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
@@ -120,7 +119,9 @@ impl Bucket {
         if record.operations.len() > 0 && !planted(Fault::OperationKeysLost) {
             OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         }
-        if let Some(buyer) = buyer.filter(|_| records.is_small()) {
+        if let Some(buyer) = buyer
+            && records.is_small()
+        {
             self.list_buyer(slot, buyer, context);
         }
         self.has_quoted_keys |= record.key.starts_with('"');
@@ -208,27 +209,23 @@ impl Bucket {
         let KeyHashes { fragment, buyer, .. } = context.hasher.hashes(record.buyer, record.key);
         let contribution = Contribution::of(&record);
         let shipments = indexes.remove(at, &record, context);
-        let compacted = record.compacted;
+        let stage = Stage::of(&record);
         let hour = record.placed_at / HOUR_MS;
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
         records.remove_key(fragment, sequence);
         self.stock.forget_sold(contribution.taken().sold);
         if !contribution.is_retained {
-            self.leave_generation(compacted, hour);
+            self.leave_generation(stage, hour);
         }
         self.count_shipments(slot, shipments, Default::default());
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), context);
         let records = self.holds.slots.get_mut(slot);
-        if records.is_some_and(|records| records.remove(sequence)) {
-            let number = chunk_of(sequence);
-            context.pages.mark_deleted(PageId::of_bucket(
-                PageKind::Records,
-                self.key,
-                slot,
-                number,
-            ));
+        let is_page_empty = records.is_some_and(|records| records.remove(sequence));
+        if is_page_empty {
+            let page = PageId::of_bucket(PageKind::Records, self.key, slot, chunk_of(sequence));
+            context.pages.mark_deleted(page);
         }
         self.unlist_buyer(slot, buyer, context);
         self.retire_sequence(slot, sequence, context);

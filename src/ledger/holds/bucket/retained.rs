@@ -1,6 +1,7 @@
 //! *Retained* records: those that the clean-up by hours has passed on to `Archive`.
 //!
-//! From schema version 8 on, `retention.rs` retains these records where it would forget them:
+//! Under `Rule::SalesAreRetainedAlone`, `generations.rs` retains these records where it would
+//! forget them:
 //!
 //! | record | retained from | reason |
 //! |---|---|---|
@@ -16,6 +17,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::generations::Stage;
 use super::retention::KeptUntil;
 use super::{Bucket, Contribution, HOUR_MS};
 use crate::context::LedgerContext;
@@ -53,27 +55,35 @@ pub(super) struct RetainRule {
 impl RetainRule {
     /// Returns whether a record that would now be forgotten must be retained.
     pub(super) fn covers(self, bucket: &Bucket, record: &HoldRecord<'_>) -> bool {
+        if bucket.keeps_every_key() {
+            return true;
+        }
+        if self.keeps_all_sales && record.compacted {
+            return true;
+        }
+        if record.confirmed == 0 {
+            return record.parts.has::<KeptUntil>();
+        }
         let is_ordered = |LinePart { cart, .. }| self.book == Some(cart.item_ref());
         let is_kept = |KeptUntil(until)| self.now < until;
-        bucket.keeps_every_key()
-            || (self.keeps_all_sales && record.compacted)
-            || match record.confirmed {
-                0 => record.parts.has::<KeptUntil>(),
-                1.. => {
-                    record.parts.get().is_some_and(is_ordered)
-                        || record.parts.get().is_some_and(is_kept)
-                        || bucket.has_on_shelf(record)
-                }
-            }
+        record.parts.get().is_some_and(is_ordered)
+            || record.parts.get().is_some_and(is_kept)
+            || bucket.has_on_shelf(record)
     }
 }
 
 impl Ledger {
     /// Returns `None` if an item retains nothing: it is deleted, or the rules are too old.
     pub(super) fn retain_rule(&self, item: ItemRef) -> Option<RetainRule> {
-        let item = self.live_item(item).filter(|_| self.follows(Rule::SalesAreRetainedAlone))?;
-        let book = self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key);
-        let book = book.filter(|_| self.keeps_tenants_whole());
+        if !self.follows(Rule::SalesAreRetainedAlone) {
+            return None;
+        }
+        let item = self.live_item(item)?;
+        let book = if self.keeps_tenants_whole() {
+            self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key)
+        } else {
+            None
+        };
         let keeps_all_sales = self.has_history() || self.is_in_grace();
         Some(RetainRule { book, keeps_all_sales, now: self.now().0 })
     }
@@ -83,11 +93,11 @@ impl Bucket {
     /// Takes a record out of its hour, and forgets its receipts other than those of returns.
     pub(super) fn retain(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
         let Some(record) = self.record(slot, sequence) else { return };
-        let compacted = record.compacted;
+        let stage = Stage::of(&record);
         let hour = record.placed_at / HOUR_MS;
         let parts = record.parts.with(&Retained);
         self.update_with(slot, sequence, None, Some(&parts), context, |it| it.compact(true));
-        self.leave_generation(compacted, hour);
+        self.leave_generation(stage, hour);
     }
 
     /// Undoes [`Bucket::forget`] for a retained record. The hold gets no event.

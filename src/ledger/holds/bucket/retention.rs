@@ -2,20 +2,19 @@
 //!
 //! Each entry does a bounded amount, oldest first, determined only by the state and the entry.
 //! Reads do not depend on the progress, except that forgotten keys become unknown.
-//! `retained.rs` has the records that outlive their hour.
+//! `generations.rs` forgets a bucket's records by the hour of their placement, and `retained.rs`
+//! has the records that outlive their hour.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::generations::Stage;
 use super::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE, watermark_hash};
-use super::retained::RetainRule;
 use super::{Bucket, HOUR_MS};
-use crate::compact::SmallMap;
 use crate::context::{LedgerContext, reschedule};
 use crate::format::page::{PageId, PageKind};
 use crate::holds::hold::transitions::HoldRef;
-use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::cart::index::CartShare;
@@ -24,19 +23,19 @@ use crate::{BucketRef, ItemName, ItemRef, Ledger, NameRef, RecordAddress, Rule, 
 
 /// How long an item's records are kept after the hour of their placement, in ms.
 #[derive(Debug, Clone, Copy)]
-struct Retention {
+pub(super) struct Retention {
     receipts_ms: u64,
     sales_ms: u64,
     /// As `sales_ms`, but finite in a hall too.
     keys_ms: u64,
     /// The item is deleted: nothing is kept.
-    retired: bool,
+    pub(super) retired: bool,
     /// The time until which a deleted item's empty buckets are kept.
     erase_after: u64,
     /// Whether a returned cart is kept like a sale, because its lines may be sold.
-    keeps_carts: bool,
+    pub(super) keeps_carts: bool,
     /// Whether every returned hold is kept like a sale, and each sale keeps its returns' keys.
-    keeps_returns: bool,
+    pub(super) keeps_returns: bool,
 }
 
 /// The record part with the ledger time until which a record is kept. A sale gets it when it ships
@@ -50,10 +49,21 @@ impl RecordPart for KeptUntil {
 
 impl Retention {
     /// Returns the moment from which a generation's records are forgotten.
-    fn over(&self, hour: u64, compacted: bool) -> u64 {
-        let end = hour.saturating_add(1).saturating_mul(HOUR_MS);
-        end.saturating_add(if compacted { self.sales_ms } else { self.receipts_ms })
+    pub(super) fn end_of(&self, hour: u64, stage: Stage) -> u64 {
+        let end_of_hour = hour.saturating_add(1).saturating_mul(HOUR_MS);
+        let kept_ms = match stage {
+            Stage::Receipts => self.receipts_ms,
+            Stage::Sales => self.sales_ms,
+        };
+        end_of_hour.saturating_add(kept_ms)
     }
+}
+
+/// Returns the bucket with the earliest timer, if that timer has run out.
+#[inline]
+fn first_elapsed(timers: &BTreeSet<(u64, BucketRef)>, now: UnixMs) -> Option<BucketRef> {
+    let &(at, bucket) = timers.first()?;
+    (at <= now.0).then_some(bucket)
 }
 
 #[doc(hidden)]
@@ -61,10 +71,7 @@ impl Ledger {
     /// Sweeps due holds across all buckets, earliest first. Local lines follow their carts.
     pub(crate) fn sweep_due(&mut self) {
         while self.context.swept < self.context.settings.sweep_max && self.may_sweep_lines() {
-            let first = self.context.due.first().copied();
-            let Some((_, key)) = first.filter(|first| first.0 <= self.context.now.0) else {
-                return;
-            };
+            let Some(key) = first_elapsed(&self.context.due, self.context.now) else { return };
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
             if !bucket.sweep_first(&mut self.context) {
                 return;
@@ -77,26 +84,22 @@ impl Ledger {
     pub(crate) fn forget_old(&mut self) {
         let mut budget = self.context.budget.forgotten_records as usize;
         while budget > 0 {
-            let first = self.context.forget.first().copied();
-            let Some((_, key)) = first.filter(|first| first.0 <= self.context.now.0) else {
-                return;
-            };
+            let Some(key) = first_elapsed(&self.context.forget, self.context.now) else { return };
             let retention = self.retention(key.item_ref());
             let rule = self.retain_rule(key.item_ref());
-            let erased_lines =
-                (retention.retired && self.follows(Rule::ErasedLineTellsOrder)).then(Vec::new);
+            let tells_orders = retention.retired && self.follows(Rule::ErasedLineTellsOrder);
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
-            self.context.erased_lines = erased_lines;
-            let done = bucket.forget_some((retention, rule), budget, &mut self.context);
+            self.context.erased_lines = tells_orders.then(Vec::new);
+            let done = bucket.forget_some(retention, rule, budget, &mut self.context);
             budget = budget.saturating_sub(done.max(1));
-            let over = retention.retired && retention.erase_after <= self.context.now.0;
+            let may_erase = retention.retired && retention.erase_after <= self.context.now.0;
             let is_empty = bucket.is_forgotten();
             for line in self.context.erased_lines.take().into_iter().flatten() {
                 let item = self.items.get(&key.item_ref());
                 let name = item.map(|it| it.record.name.item.clone()).unwrap_or_default();
                 self.note_erased_line(&name, &line);
             }
-            if over && is_empty {
+            if may_erase && is_empty {
                 budget = budget.saturating_sub(self.erase_bucket(key, budget));
             }
             self.schedule_forgetting(key);
@@ -105,30 +108,39 @@ impl Ledger {
 
     /// Returns whether the last entry has left records that are past their retention.
     pub fn has_records_to_forget(&self) -> bool {
-        self.context.forget.first().is_some_and(|first| first.0 <= self.context.now.0)
+        first_elapsed(&self.context.forget, self.context.now).is_some()
     }
 
     /// Counts the sales that are past a retention of `sold_ms` at `now`. Visits every bucket that
     /// has records.
     pub fn sales_older_than(&self, sold_ms: u64, now: UnixMs) -> u64 {
-        let of_bucket = |(_, key): &(u64, BucketRef)| {
+        let mut count = 0_u64;
+        for (_, key) in &self.context.forget {
+            let Some(bucket) = self.buckets.get(key) else { continue };
             let retention = self.retention_of(key.item_ref(), sold_ms);
-            let bucket = self.buckets.get(key).filter(|_| !retention.retired)?;
-            let is_over = |(hour, _): &(&u64, &u64)| {
-                bucket.end_of(**hour, true, retention, &self.context).is_some_and(|at| at <= now.0)
-            };
-            let hours = bucket.holds.sales.iter().take_while(is_over);
-            Some(hours.map(|(_, sales)| *sales).fold(0, u64::saturating_add))
-        };
-        self.context.forget.iter().filter_map(of_bucket).fold(0, u64::saturating_add)
+            if retention.retired {
+                continue;
+            }
+            for (&hour, &sales) in bucket.holds.sales.iter() {
+                if !bucket.is_over(hour, Stage::Sales, retention, now, &self.context) {
+                    break;
+                }
+                count = count.saturating_add(sales);
+            }
+        }
+        count
     }
 
     /// Iterates over the items whose limit would count a buyer's sales for less time than now.
     pub fn limits_shortened_by(&self, sold_ms: u64) -> impl Iterator<Item = &ItemName> {
         self.items.iter().filter_map(move |(key, item)| {
-            let new = item.rules.limit.map(|_| self.retention_of(key, sold_ms))?;
-            (!new.retired && new.sales_ms < self.retention(key).sales_ms)
-                .then_some(&item.record.name)
+            let has_limit = item.rules.limit.is_some();
+            if !has_limit {
+                return None;
+            }
+            let new = self.retention_of(key, sold_ms);
+            let is_shortened = !new.retired && new.sales_ms < self.retention(key).sales_ms;
+            is_shortened.then_some(&item.record.name)
         })
     }
 
@@ -139,91 +151,94 @@ impl Ledger {
         now: UnixMs,
     ) -> impl Iterator<Item = &ItemName> {
         self.context.forget.iter().filter_map(move |(_, key)| {
-            let bucket =
-                self.buckets.get(key).filter(|it| it.has_stock() && !it.is_on_tracked_shelf())?;
+            let bucket = self.buckets.get(key)?;
+            if !bucket.has_stock() || bucket.is_on_tracked_shelf() {
+                return None;
+            }
             let hour = *bucket.holds.unshipped.first_key()?;
-            let key = key.item_ref();
-            let item = self.live_item(key).filter(|item| item.ships())?;
-            (self.retention_of(key, sold_ms).over(hour, true) <= now.0).then_some(&item.record.name)
+            let item = self.live_item(key.item_ref()).filter(|item| item.ships())?;
+            let end = self.retention_of(key.item_ref(), sold_ms).end_of(hour, Stage::Sales);
+            (end <= now.0).then_some(&item.record.name)
         })
     }
 
     /// Returns whether a tracked item has an unshipped sale that is past its retention.
     pub(crate) fn has_overdue_shipment(&self) -> bool {
         self.buckets.values().filter(|it| it.is_on_tracked_shelf()).any(|bucket| {
-            bucket.holds.unshipped.first_key().is_some_and(|hour| {
-                let retention = self.retention(bucket.key.item_ref());
-                !retention.retired && retention.over(*hour, true) <= self.now().0
-            })
+            let Some(&hour) = bucket.holds.unshipped.first_key() else { return false };
+            let retention = self.retention(bucket.key.item_ref());
+            !retention.retired && retention.end_of(hour, Stage::Sales) <= self.now().0
         })
     }
 
     /// Returns the part that a sale needs to outlive a change by one retention of receipts.
     pub(crate) fn kept_for_retry(&self, hold: &HoldRef<'_>) -> Option<KeptUntil> {
+        if !self.follows(Rule::ChangedSaleIsKeptForRetry) {
+            return None;
+        }
+        let hour = hold.record.placed_at / HOUR_MS;
+        let end = self.retention(hold.location.item).end_of(hour, Stage::Sales);
         let until = self.now().0.saturating_add(self.context.settings.receipt_retention_ms);
-        let end = self.retention(hold.location.item).over(hold.record.placed_at / HOUR_MS, true);
         let until = hold.record.parts.get().map_or(until, |KeptUntil(known)| known.max(until));
-        (self.follows(Rule::ChangedSaleIsKeptForRetry) && end < until).then_some(KeptUntil(until))
+        (end < until).then_some(KeptUntil(until))
     }
 
     /// Keeps a record whose key has just got its verdict for one retention of sales from now.
     pub(crate) fn keep_verdict(&mut self, at: RecordAddress) {
-        let Some(hold) = self.hold_at(at).filter(|_| self.follows(Rule::UnsoldOrderKeepsVerdict))
-        else {
+        if !self.follows(Rule::UnsoldOrderKeepsVerdict) {
             return;
-        };
+        }
+        let Some(hold) = self.hold_at(at) else { return };
         let item = hold.location.item;
         let record = &hold.record;
         let kept_ms =
             self.retention(item).keys_ms.saturating_sub(hold.item.record.lifetime_ms_ever);
         let until = self.now().0.saturating_add(kept_ms);
-        // A book keeps every key, and a sale with this part would keep its whole hour.
         let is_late = self.end_of_key(item, record.placed_at) < until;
-        if !hold.bucket.keeps_every_key()
-            || (is_late && (record.confirmed == 0 || record.is_retained()))
-        {
-            self.set_parts(at, Some(&record.parts.with(&KeptUntil(until))));
+        // A book keeps every key, and a sale with this part would keep its whole hour.
+        let would_keep_hour = record.confirmed > 0 && !record.is_retained();
+        if hold.bucket.keeps_every_key() && (!is_late || would_keep_hour) {
+            return;
         }
+        self.set_parts(at, Some(&record.parts.with(&KeptUntil(until))));
     }
 
     /// Returns the time until which an item keeps a lasting key from the ledger time `since`.
     pub(crate) fn end_of_key(&self, item: ItemRef, since: u64) -> u64 {
         let retention = self.retention(item);
-        Retention { sales_ms: retention.keys_ms, ..retention }.over(since / HOUR_MS, true)
+        Retention { sales_ms: retention.keys_ms, ..retention }.end_of(since / HOUR_MS, Stage::Sales)
     }
 
     /// Returns whether nothing keeps a record at `now`, apart from the rest of its row.
-    pub(crate) fn is_past_retention(
-        &self,
-        HoldRef { location, bucket, record, .. }: &HoldRef<'_>,
-        UnixMs(now): UnixMs,
-    ) -> bool {
+    pub(crate) fn is_past_retention(&self, hold: &HoldRef<'_>, now: UnixMs) -> bool {
+        let HoldRef { location, bucket, record, .. } = hold;
+        if record.status.is_live() || CartShare::of(record) != CartShare::default() {
+            return false;
+        }
+        let is_sale_in_hall = bucket.hall.is_some() && record.confirmed > 0;
+        if is_sale_in_hall || bucket.has_on_shelf(record) {
+            return false;
+        }
         let since =
             record.parts.get().map_or(record.placed_at, |PayBy(at)| at.max(record.placed_at));
-        let is_needed = record.status.is_live()
-            || CartShare::of(record) != CartShare::default()
-            || (bucket.hall.is_some() && record.confirmed > 0)
-            || bucket.has_on_shelf(record);
-        !is_needed
-            && self.end_of_key(location.item, since) <= now
-            && record.parts.get().is_none_or(|KeptUntil(until)| until <= now)
+        if now.0 < self.end_of_key(location.item, since) {
+            return false;
+        }
+        record.parts.get().is_none_or(|KeptUntil(until)| until <= now.0)
     }
 
     /// Forgets one record that is not live, whatever its hour.
-    pub(crate) fn forget_at(
-        &mut self,
-        RecordAddress { bucket: key, slot, sequence }: RecordAddress,
-    ) {
-        if let Some(bucket) = self.buckets.get_mut(&key) {
-            bucket.forget(slot, sequence, &mut self.context);
+    pub(crate) fn forget_at(&mut self, at: RecordAddress) {
+        if let Some(bucket) = self.buckets.get_mut(&at.bucket) {
+            bucket.forget(at.slot, at.sequence, &mut self.context);
         }
-        self.schedule_forgetting(key);
+        self.schedule_forgetting(at.bucket);
     }
 
     /// Returns whether this shard counts sold units of an item whose records are gone.
     pub fn has_forgotten_sales(&self, name: NameRef<'_>) -> bool {
-        self.named(name)
-            .is_some_and(|(key, _)| self.buckets_of(key).any(|it| it.stock.sold_forgotten() > 0))
+        let Some((key, _)) = self.named(name) else { return false };
+        self.buckets_of(key).any(|bucket| bucket.stock.sold_forgotten() > 0)
     }
 
     /// Returns whether this shard may have filed or forgotten a sale that was paid at `paid_at`.
@@ -239,14 +254,13 @@ impl Ledger {
         // Under a short retention, the whole margin would put even today's payments in doubt.
         let is_past =
             |ms: u64| age_ms >= ms.saturating_sub(settings.receipt_retention_ms).max(ms / 2);
-        // The retention may have been raised after the bucket forgot.
-        let is_before_records = |bucket: &Bucket| {
-            let first = bucket.holds.sales.first_key().map(|hour| hour.saturating_mul(HOUR_MS));
-            bucket.stock.sold_forgotten() > 0
-                && first.is_none_or(|first| paid_at.0 <= first.saturating_add(receipts_ms))
-        };
+        if is_past(kept_ms) {
+            return true;
+        }
+        // The retention may have been raised after a bucket forgot.
         let shortest_ms = self.shortest_retention_ms().max(settings.receipt_retention_ms);
-        is_past(kept_ms) || (is_past(shortest_ms) && self.buckets_of(key).any(is_before_records))
+        is_past(shortest_ms)
+            && self.buckets_of(key).any(|bucket| bucket.may_have_forgotten(paid_at, receipts_ms))
     }
 
     fn retention(&self, item: ItemRef) -> Retention {
@@ -256,8 +270,7 @@ impl Ledger {
     fn retention_of(&self, item: ItemRef, sold_ms: u64) -> Retention {
         let settings = &self.context.settings;
         let record = self.items.get(&item).map(|item| &item.record);
-        let (lifetime_ms, retired, erase_after) =
-            record.map_or((0, true, 0), |it| (it.lifetime_ms_ever, it.retired, it.erase_after.0));
+        let lifetime_ms = record.map_or(0, |record| record.lifetime_ms_ever);
         // Only its hold says that a named unit is sold, so such a sale is never forgotten.
         let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
         let own_ms = record.and_then(|it| it.definition.terms.settings.sold_retention_ms);
@@ -269,8 +282,8 @@ impl Ledger {
             receipts_ms: lifetime_ms.saturating_add(kept_ms),
             sales_ms: if keeps_sales { u64::MAX } else { keys_ms },
             keys_ms,
-            retired,
-            erase_after,
+            retired: record.is_none_or(|record| record.retired),
+            erase_after: record.map_or(0, |record| record.erase_after.0),
             keeps_carts: self.follows(Rule::CartWithSoldLinesIsKept),
             keeps_returns: self.follows(Rule::ReturnsAreKeptLikeSales),
         }
@@ -308,17 +321,19 @@ impl Ledger {
     fn time_to_forget(&self, key: BucketRef) -> Option<u64> {
         let retention = self.retention(key.item_ref());
         let bucket = self.buckets.get(&key)?;
-        let first = |generations: &SmallMap<u64, u64>, compacted| {
-            bucket.end_of(*generations.first_key()?, compacted, retention, &self.context)
-        };
-        let receipts = first(&bucket.holds.generations, false);
-        let sales = first(&bucket.holds.sales, true);
-        match retention.retired {
-            true if bucket.must_tell_orders => None,
-            true if bucket.is_forgotten() => Some(retention.erase_after),
-            true => Some(0),
-            false => receipts.into_iter().chain(sales).min(),
+        if !retention.retired {
+            let receipts = bucket.end_of_oldest(Stage::Receipts, retention, &self.context);
+            let sales = bucket.end_of_oldest(Stage::Sales, retention, &self.context);
+            return receipts.into_iter().chain(sales).min();
         }
+        if bucket.must_tell_orders {
+            return None;
+        }
+        if bucket.is_forgotten() {
+            return Some(retention.erase_after);
+        }
+        // A deleted item's records go at once.
+        Some(0)
     }
 
     /// Removes a deleted item's empty bucket, and the item with its last bucket. Removes
@@ -364,142 +379,14 @@ impl Bucket {
             && self.holds.counts.retained == 0
     }
 
-    /// Returns the moment from which a generation is forgotten, unless it must be kept.
-    fn end_of(
-        &self,
-        hour: u64,
-        compacted: bool,
-        retention: Retention,
-        context: &LedgerContext,
-    ) -> Option<u64> {
-        // A retained sale keeps no other.
-        let is_by_hour = compacted && !context.retains_sales_alone;
-        if context.carts.keeps(self.key, hour) || (is_by_hour && self.keeps_sales_of(hour)) {
-            return None;
-        } else if !is_by_hour {
-            return Some(retention.over(hour, compacted));
+    /// Returns whether the bucket has forgotten sales, and a sale that was paid at `paid_at` may
+    /// have been placed before the oldest one that it still has.
+    fn may_have_forgotten(&self, paid_at: UnixMs, receipts_ms: u64) -> bool {
+        if self.stock.sold_forgotten() == 0 {
+            return false;
         }
-        let latest = self.holds.kept_until.range((hour, 0)..=(hour, u64::MAX)).next_back();
-        let kept_until = latest.map_or(0, |((_, until), _)| *until);
-        Some(retention.over(hour, compacted).max(kept_until))
-    }
-
-    /// Forgets up to `budget` records of generations that are over; returns how many.
-    fn forget_some(
-        &mut self,
-        (retention, rule): (Retention, Option<RetainRule>),
-        budget: usize,
-        context: &mut LedgerContext,
-    ) -> usize {
-        let now = context.now.0;
-        let mut done = 0_usize;
-        for compacted in [false, true] {
-            while done < budget {
-                let generations =
-                    if compacted { &self.holds.sales } else { &self.holds.generations };
-                let Some(hour) = generations.first_key().copied() else { break };
-                let is_kept =
-                    self.end_of(hour, compacted, retention, context).is_none_or(|at| at > now);
-                if !retention.retired && is_kept {
-                    break;
-                }
-                let Some((slot, sequence)) = self.next_of(hour, compacted) else {
-                    // The generation is empty, regardless of its count.
-                    let generations =
-                        if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
-                    generations.remove(&hour);
-                    self.holds.forget_slot[usize::from(compacted)] = 0;
-                    continue;
-                };
-                self.forget_or_compact(slot, sequence, (retention, rule), context);
-                if let Some(records) = self.holds.slots.get_mut(slot) {
-                    records.shrink_behind(sequence);
-                }
-                done = done.saturating_add(1);
-            }
-        }
-        if retention.retired {
-            done = done.saturating_add(self.forget_retained(budget.saturating_sub(done), context));
-        }
-        done
-    }
-
-    /// Finds the next record of a generation, by slot and sequence. Reads one record per slot and
-    /// never rescans compacted sales.
-    fn next_of(&mut self, hour: u64, compacted: bool) -> Option<(u16, u64)> {
-        let holds = self.holds.allocated()?;
-        let resume = &mut holds.forget_slot[usize::from(compacted)];
-        for (number, slot) in holds.slots.iter_mut_from(*resume) {
-            *resume = number;
-            let first = if compacted { slot.first_sale() } else { slot.first_receipt() };
-            let found = first.filter(|(_, summary)| summary.placed_at / HOUR_MS <= hour);
-            if let Some((sequence, _)) = found {
-                return Some((number, sequence));
-            }
-        }
-        None
-    }
-
-    /// Compacts a sold hold whose sale must be kept. Retains or forgets any other record.
-    fn forget_or_compact(
-        &mut self,
-        slot: u16,
-        sequence: u64,
-        (retention, rule): (Retention, Option<RetainRule>),
-        context: &mut LedgerContext,
-    ) {
-        let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
-            return;
-        };
-        let status = summary.status;
-        let compacted = summary.compacted;
-        if status.is_live() {
-            self.sweep(slot, sequence, context);
-        }
-        let has_sold_lines =
-            || self.record(slot, sequence).is_some_and(|record| record.may_have_sold_lines());
-        let is_kept_return = status == RecordStatus::Returned
-            && (retention.keeps_returns || (retention.keeps_carts && has_sold_lines()));
-        let concerns_sale = || {
-            self.record(slot, sequence).is_some_and(|it| {
-                it.names_substitute() || (retention.keeps_returns && it.has_returned_units())
-            })
-        };
-        if !compacted
-            && !retention.retired
-            && (status == RecordStatus::Sold || is_kept_return || concerns_sale())
-        {
-            let hour = summary.placed_at / HOUR_MS;
-            self.update(slot, sequence, None, context, |it| it.compact(retention.keeps_returns));
-            self.leave_generation(false, hour);
-            self.join_generation(true, hour);
-        } else if let Some(rule) = rule
-            && self.record(slot, sequence).is_some_and(|record| rule.covers(self, &record))
-        {
-            self.retain(slot, sequence, context);
-        } else {
-            self.forget(slot, sequence, context);
-        }
-    }
-
-    #[inline]
-    pub(super) fn join_generation(&mut self, compacted: bool, hour: u64) {
-        let generations =
-            if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
-        let records = generations.or_default(hour);
-        *records = records.saturating_add(1);
-    }
-
-    pub(super) fn leave_generation(&mut self, compacted: bool, hour: u64) {
-        let generations =
-            if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
-        if let Some(records) = generations.get_mut(&hour) {
-            *records = records.saturating_sub(1);
-            if *records == 0 {
-                generations.remove(&hour);
-                self.holds.forget_slot[usize::from(compacted)] = 0;
-            }
-        }
+        let Some(oldest_hour) = self.holds.sales.first_key() else { return true };
+        paid_at.0 <= oldest_hour.saturating_mul(HOUR_MS).saturating_add(receipts_ms)
     }
 
     /// Removes an empty bucket from the digest, the pages and the timers.

@@ -7,11 +7,17 @@ use crate::holds::slot::HoldSlot;
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
     /// Sorted by number.
-    used: Vec<(u16, Box<HoldSlot>)>,
+    used: Vec<UsedSlot>,
     /// The greatest number that was ever used.
     greatest: u16,
     /// Lower bounds, above 1, for the slots' next sequences (`watermarks.rs`).
     pub(crate) watermarks: SmallMap<u16, u64>,
+}
+
+#[derive(Debug)]
+struct UsedSlot {
+    number: u16,
+    records: Box<HoldSlot>,
 }
 
 impl Slots {
@@ -21,13 +27,13 @@ impl Slots {
 
     #[inline]
     pub(crate) fn get(&self, number: u16) -> Option<&HoldSlot> {
-        Some(&self.used.get(self.position(number).ok()?)?.1)
+        Some(&self.used.get(self.position(number).ok()?)?.records)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, number: u16) -> Option<&mut HoldSlot> {
         let at = self.position(number).ok()?;
-        Some(&mut self.used.get_mut(at)?.1)
+        Some(&mut self.used.get_mut(at)?.records)
     }
 
     #[inline]
@@ -35,7 +41,7 @@ impl Slots {
         let at = self
             .position(number)
             .unwrap_or_else(|at| self.insert(at, number, self.watermark(number)));
-        &mut self.used[at].1
+        &mut self.used[at].records
     }
 
     /// Returns a slot for its stored records. The watermark of the empty slots may have risen since
@@ -43,7 +49,7 @@ impl Slots {
     pub(super) fn get_or_loaded(&mut self, number: u16) -> &mut HoldSlot {
         let own = self.watermarks.get(&number).copied().unwrap_or(1);
         let at = self.position(number).unwrap_or_else(|at| self.insert(at, number, own));
-        &mut self.used[at].1
+        &mut self.used[at].records
     }
 
     pub(crate) fn next_sequence(&self, number: u16) -> u64 {
@@ -55,21 +61,22 @@ impl Slots {
     }
 
     fn insert(&mut self, at: usize, number: u16, next: u64) -> usize {
-        self.used.insert(at, (number, Box::new(HoldSlot::starting_at(next))));
+        self.used.insert(at, UsedSlot { number, records: Box::new(HoldSlot::starting_at(next)) });
         self.greatest = self.greatest.max(number);
         at
     }
 
     /// Frees a slot that has no records. The caller must store its watermark.
     pub(super) fn free_if_empty(&mut self, number: u16) {
-        if let Some(at) = self.position(number).ok().filter(|at| self.used[*at].1.is_empty()) {
+        if let Some(at) = self.position(number).ok().filter(|at| self.used[*at].records.is_empty())
+        {
             self.used.remove(at);
             self.used.shrink_to(self.used.len().saturating_mul(2));
         }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u16, &HoldSlot)> {
-        self.used.iter().map(|(number, slot)| (*number, &**slot))
+        self.used.iter().map(|slot| (slot.number, &*slot.records))
     }
 
     pub(crate) fn iter_mut_from(
@@ -77,7 +84,7 @@ impl Slots {
         from: u16,
     ) -> impl Iterator<Item = (u16, &mut HoldSlot)> {
         let (Ok(first) | Err(first)) = self.position(from);
-        self.used[first..].iter_mut().map(|(number, slot)| (*number, &mut **slot))
+        self.used[first..].iter_mut().map(|slot| (slot.number, &mut *slot.records))
     }
 
     /// Finds a slot's position, or its insertion point.
@@ -95,10 +102,10 @@ impl Slots {
         let scaled = usize::from(number.min(self.greatest)).saturating_mul(self.used.len());
         let (before, after) =
             self.used.split_at(scaled.checked_div(self.greatest.into()).unwrap_or(0));
-        let back = before.iter().rev().take_while(|slot| slot.0 >= number).count();
-        let ahead = after.iter().take_while(|slot| slot.0 < number).count();
+        let back = before.iter().rev().take_while(|slot| slot.number >= number).count();
+        let ahead = after.iter().take_while(|slot| slot.number < number).count();
         let at = before.len().saturating_sub(back).saturating_add(ahead);
-        if self.used.get(at).is_some_and(|slot| slot.0 == number) { Ok(at) } else { Err(at) }
+        if self.used.get(at).is_some_and(|slot| slot.number == number) { Ok(at) } else { Err(at) }
     }
 }
 

@@ -25,8 +25,11 @@ impl Ledger {
     /// Finds a bucket whose item is not deleted.
     pub(crate) fn live_bucket(&self, key: BucketRef) -> Checked<&Bucket> {
         // The answer is the same before and after a deleted item's bucket is erased.
-        let bucket = self.live_item(key.item_ref()).and(self.buckets.get(&key));
-        bucket.map_or_else(|| refuse(Refusal::NotOwner), Ok)
+        if self.live_item(key.item_ref()).is_none() {
+            return refuse(Refusal::NotOwner);
+        }
+        let Some(bucket) = self.buckets.get(&key) else { return refuse(Refusal::NotOwner) };
+        Ok(bucket)
     }
 
     pub(crate) fn pair(&self, bucket: BucketRef, peer: BucketId) -> TransferCounters {

@@ -1,8 +1,9 @@
 //! Keeps the ids of forgotten records from coming again. A slot's *watermark* is the least sequence
 //! that its next record may have.
 //!
-//! A slot whose newest record is forgotten stores its next sequence. From schema version 8 on, all
-//! empty slots share one watermark, so that a forgotten sale leaves nothing behind.
+//! A slot whose newest record is forgotten stores its next sequence. Under
+//! `Rule::SlotsShareWatermarks`, all empty slots share one watermark, so that a forgotten sale
+//! leaves nothing behind.
 //!
 //! After a restore, a slot's own watermark proves that only the lost log can have given out an id.
 //! The shared watermark would rise past that id. So a book never shares, and no bucket does for a
@@ -18,17 +19,18 @@ use crate::{Ledger, Rule};
 pub(crate) const EMPTY_SLOTS: u16 = u16::MAX;
 
 /// The time after a restore in which every slot keeps its own watermark, in ms. Payment callbacks
-/// are repeated for days, and the watermarks of 30 days take little memory. Part of the rules of
-/// version 8.
+/// are repeated for days, and the watermarks of 30 days take little memory. Part of
+/// `Rule::SlotsShareWatermarks`.
 const OWN_WATERMARKS_MS: u64 = 30 * 86_400_000;
 
 impl Ledger {
     #[inline]
     pub(crate) fn shares_watermarks(&self) -> bool {
-        self.follows(Rule::SlotsShareWatermarks)
-            && self
-                .recovered_at()
-                .is_none_or(|at| at.0.saturating_add(OWN_WATERMARKS_MS) <= self.now().0)
+        if !self.follows(Rule::SlotsShareWatermarks) {
+            return false;
+        }
+        let Some(recovered_at) = self.recovered_at() else { return true };
+        recovered_at.0.saturating_add(OWN_WATERMARKS_MS) <= self.now().0
     }
 }
 
@@ -77,8 +79,8 @@ impl Bucket {
             *watermarks = watermarks.iter().map(|(slot, watermark)| (*slot, *watermark)).collect();
         }
         let name = PageId::of_bucket(PageKind::Watermarks, self.key, slot, 0);
-        let [old, new] =
-            [old, next].map(|watermark| watermark_hash(name, watermark.unwrap_or(1), context));
-        context.digest.replace(old, new);
+        let old_hash = watermark_hash(name, old.unwrap_or(1), context);
+        let new_hash = watermark_hash(name, next.unwrap_or(1), context);
+        context.digest.replace(old_hash, new_hash);
     }
 }

@@ -37,6 +37,12 @@ pub(crate) const AS_REQUESTED: u8 = 0x40;
 /// A note precedes the receipts (schema version 4). Never set on a plain record.
 const NOTE: u8 = 0x80;
 
+/// The kinds of a receipt.
+const EXTEND: u8 = 0;
+const CONFIRM: u8 = 1;
+const CONFIRM_REACQUIRING: u8 = 2;
+const RELEASE: u8 = 3;
+const RETURN: u8 = 4;
 /// In a receipt: the hash of the named units precedes the kind (schema version 5).
 const NAMED_UNITS: u8 = 5;
 /// The kind of a return whose options, as bits, precede its quantity (schema version 6).
@@ -69,10 +75,10 @@ impl<'a> OperationReceipts<'a> {
         let mut reader = VarintReader::new(self.written);
         let written = std::iter::from_fn(move || decode_operation(&mut reader));
         let only_returns = self.only_returns;
-        let counts = move |it: &OperationReceipt| {
+        let counts = move |receipt: &OperationReceipt| {
             !only_returns
                 || matches!(
-                    it.arguments,
+                    receipt.arguments,
                     HoldOperation::Return { .. } | HoldOperation::Change { .. }
                 )
         };
@@ -120,7 +126,9 @@ impl<'a> HoldRecord<'a> {
                 put_bytes(out, note.as_bytes());
             }
             if operations.only_returns {
-                operations.iter().take(operations.count).for_each(|it| encode_operation(&it, out));
+                for receipt in operations.iter().take(operations.count) {
+                    encode_operation(&receipt, out);
+                }
             } else {
                 out.extend_from_slice(operations.written);
             }
@@ -246,7 +254,9 @@ impl RecordTemplate {
     /// Appends the bytes of the new hold with this key, buyer and reference, and this quantity.
     pub(crate) fn encode(
         &self,
-        (key, buyer, reference): (&str, Option<&str>, Option<&str>),
+        key: &str,
+        buyer: Option<&str>,
+        reference: Option<&str>,
         quantity: u64,
         out: &mut Vec<u8>,
     ) {
@@ -289,11 +299,11 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
     }
     match operation.arguments {
         HoldOperation::Extend { ttl_ms } => {
-            out.push(0);
+            out.push(EXTEND);
             put_u64(out, ttl_ms);
         }
         HoldOperation::Confirm { quantity, reacquire, reference } => {
-            out.push(if reacquire { 2 } else { 1 });
+            out.push(if reacquire { CONFIRM_REACQUIRING } else { CONFIRM });
             put_u64(out, quantity);
             put_u64(out, reference);
         }
@@ -302,13 +312,13 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
             put_u64(out, request);
         }
         HoldOperation::Release { reason } => {
-            out.push(3);
+            out.push(RELEASE);
             put_u64(out, reason);
         }
         HoldOperation::Return { quantity, options } => {
             let ReturnOptions { write_off, lines, after_shipment } = options;
             match u8::from(write_off) | u8::from(lines) << 1 | u8::from(after_shipment) << 2 {
-                0 => out.push(4),
+                0 => out.push(RETURN),
                 bits => out.extend([RETURN_WITH, bits]),
             }
             put_u64(out, quantity);
@@ -318,19 +328,23 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
 
 fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
     let key = reader.u128()?;
-    let (units, kind) = match reader.u8()? {
-        NAMED_UNITS => (u32::try_from(reader.u64()?).ok().filter(|it| *it != 0)?, reader.u8()?),
-        kind => (0, kind),
-    };
+    let mut kind = reader.u8()?;
+    let mut units = 0;
+    if kind == NAMED_UNITS {
+        units = u32::try_from(reader.u64()?).ok().filter(|hash| *hash != 0)?;
+        kind = reader.u8()?;
+    }
     let arguments = match kind {
-        0 => HoldOperation::Extend { ttl_ms: reader.u64()? },
-        kind @ (1 | 2) => HoldOperation::Confirm {
+        EXTEND => HoldOperation::Extend { ttl_ms: reader.u64()? },
+        CONFIRM | CONFIRM_REACQUIRING => HoldOperation::Confirm {
             quantity: reader.u64()?,
-            reacquire: kind == 2,
+            reacquire: kind == CONFIRM_REACQUIRING,
             reference: reader.u64()?,
         },
-        3 => HoldOperation::Release { reason: reader.u64()? },
-        4 => HoldOperation::Return { quantity: reader.u64()?, options: ReturnOptions::default() },
+        RELEASE => HoldOperation::Release { reason: reader.u64()? },
+        RETURN => {
+            HoldOperation::Return { quantity: reader.u64()?, options: ReturnOptions::default() }
+        }
         CHANGE | REFUSED_CHANGE => {
             HoldOperation::Change { request: reader.u64()?, is_refused: kind == REFUSED_CHANGE }
         }

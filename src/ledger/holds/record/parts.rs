@@ -128,14 +128,15 @@ impl<'a> RecordParts<'a> {
     }
 
     fn find(self, wanted: PartTag) -> Option<&'a [u8]> {
-        Some(self.entries().find(|(tag, _)| *tag == wanted as u8)?.1)
+        let (_, bytes) = self.entries().find(|(tag, _)| *tag == wanted as u8)?;
+        Some(bytes)
     }
 
     /// Returns a copy in which `part` is added or replaced.
     pub(crate) fn with<P: RecordPart>(self, part: &P) -> OwnedParts {
         let mut out = Vec::with_capacity(self.bytes.len().saturating_add(PART_BYTES_USUAL));
         let copy = |out: &mut Vec<u8>, side| {
-            for (tag, bytes) in self.entries().filter(|it| it.0.cmp(&(P::TAG as u8)) == side) {
+            for (tag, bytes) in self.entries().filter(|(tag, _)| tag.cmp(&(P::TAG as u8)) == side) {
                 out.push(tag);
                 put_bytes(out, bytes);
             }
@@ -150,7 +151,13 @@ impl<'a> RecordParts<'a> {
     /// Returns a copy in which `ending` replaces the last bytes of a part.
     pub(crate) fn with_ending<P: RecordPart>(self, ending: &[u8]) -> Option<OwnedParts> {
         let mut reader = VarintReader::new(self.bytes);
-        while (reader.u8()?, reader.bytes()?).0 != P::TAG as u8 {}
+        loop {
+            let tag = reader.u8()?;
+            reader.bytes()?;
+            if tag == P::TAG as u8 {
+                break;
+            }
+        }
         let end = self.bytes.len().checked_sub(reader.rest().len())?;
         let mut copy = self.owned();
         copy.bytes.get_mut(end.checked_sub(ending.len())?..end)?.copy_from_slice(ending);

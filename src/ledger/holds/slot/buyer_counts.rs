@@ -160,7 +160,10 @@ pub(crate) enum BuyerUsage {
     /// One live hold, by the low bits of its sequence.
     One(u32),
     /// Units held (due ones included) and sold.
-    Units(u64, u64),
+    Units {
+        held: u64,
+        sold: u64,
+    },
 }
 
 /// One record's contribution to its buyer's counts.
@@ -195,9 +198,9 @@ impl BuyerCounts {
     pub(crate) fn of(&self, hash: u64) -> BuyerUsage {
         let Some(entry) = self.entry(hash) else { return BuyerUsage::Nothing };
         match entry.group().map(|index| self.groups.at(index)) {
-            Some(group) => BuyerUsage::Units(group.held, group.sold),
+            Some(group) => BuyerUsage::Units { held: group.held, sold: group.sold },
             None if entry.is_one() => BuyerUsage::One(entry.link),
-            None => BuyerUsage::Units(0, entry.units.into()),
+            None => BuyerUsage::Units { held: 0, sold: entry.units.into() },
         }
     }
 
@@ -209,8 +212,11 @@ impl BuyerCounts {
     /// Prefetches a buyer's group. The buyer's entry should be in the cache.
     #[inline]
     pub(crate) fn prefetch_group(&self, hash: Option<u64>) -> u8 {
-        let group = hash.filter(|_| self.groups.len > 0).and_then(|hash| self.group(hash));
-        group.map_or(0, |group| group.count)
+        let Some(hash) = hash else { return 0 };
+        if self.groups.len == 0 {
+            return 0;
+        }
+        self.group(hash).map_or(0, |group| group.count)
     }
 
     /// Returns the low sequence bits of up to `most` holds of a buyer's group, smallest first.
@@ -230,7 +236,8 @@ impl BuyerCounts {
         &mut self,
         hash: u64,
         low: u32,
-        (before, after): (BuyerShare, BuyerShare),
+        before: BuyerShare,
+        after: BuyerShare,
         fault: &mut bool,
     ) {
         if before == after {
@@ -257,7 +264,9 @@ impl BuyerCounts {
             self.overflow.remove(&(name, low));
         }
         // A live hold has at least one unit.
-        if let (0, Ok(units)) = (group.held, u32::try_from(group.sold)) {
+        if group.held == 0
+            && let Ok(units) = u32::try_from(group.sold)
+        {
             if entry.group().is_some() {
                 self.groups.remove(entry.link);
             }
@@ -285,16 +294,16 @@ mod tests {
     fn many_holds_of_one_buyer_are_listed_in_one_order_however_they_arrived() {
         let (mut up, mut down) = (BuyerCounts::default(), BuyerCounts::default());
         let (name, other) = (1 << 40, 1 << 40 | 2);
-        let (placed, ended, fault) = ((NONE, held(1)), (held(1), NONE), &mut false);
+        let fault = &mut false;
         for low in 0..40 {
-            up.update(name, low, placed, fault);
-            up.update(name, low, (held(1), held(1)), fault);
-            down.update(name, 39 - low, placed, fault);
-            down.update(other, low, placed, fault);
+            up.update(name, low, NONE, held(1), fault);
+            up.update(name, low, held(1), held(1), fault);
+            down.update(name, 39 - low, NONE, held(1), fault);
+            down.update(other, low, NONE, held(1), fault);
         }
         for gone in [3, 39, 20] {
-            up.update(name, gone, ended, fault);
-            down.update(name, gone, ended, fault);
+            up.update(name, gone, held(1), NONE, fault);
+            down.update(name, gone, held(1), NONE, fault);
         }
         let first = (0..13).filter(|low| *low != 3).collect::<Vec<_>>();
         assert_eq!(up.live(name, 12)[..], first);
@@ -303,10 +312,10 @@ mod tests {
         assert_eq!(down.live(other, 99).len(), 40);
         for low in 0..40 {
             if ![3, 39, 20].contains(&low) {
-                up.update(name, low, ended, fault);
-                down.update(name, low, ended, fault);
+                up.update(name, low, held(1), NONE, fault);
+                down.update(name, low, held(1), NONE, fault);
             }
-            down.update(other, low, ended, fault);
+            down.update(other, low, held(1), NONE, fault);
         }
         assert!(up.is_empty() && down.is_empty() && !*fault);
     }
@@ -325,7 +334,7 @@ mod tests {
     fn a_buyers_units_are_those_of_the_holds_in_whatever_form_they_are_kept() {
         let (mut buyers, mut fault) = (BuyerCounts::default(), false);
         let mut update = |buyers: &mut BuyerCounts, low, before, after| {
-            buyers.update(77, low, (before, after), &mut fault);
+            buyers.update(77, low, before, after, &mut fault);
         };
         update(&mut buyers, 9, NONE, held(5));
         assert_eq!(buyers.of(77), BuyerUsage::One(9));
@@ -334,21 +343,27 @@ mod tests {
         update(&mut buyers, 9, held(5), held(5));
         assert_eq!((buyers.of(77), buyers.live(77, 9).len()), (BuyerUsage::One(9), 0));
         update(&mut buyers, 10, NONE, held(1 << 40));
-        assert_eq!(buyers.of(77), BuyerUsage::Units((1 << 40) + 5, 0));
+        assert_eq!(buyers.of(77), BuyerUsage::Units { held: (1 << 40) + 5, sold: 0 });
         assert_eq!(buyers.live(77, 9)[..], [9, 10]);
         update(&mut buyers, 10, held(1 << 40), sold(6));
-        assert_eq!(buyers.of(77), BuyerUsage::Units(5, 6));
+        assert_eq!(buyers.of(77), BuyerUsage::Units { held: 5, sold: 6 });
         update(&mut buyers, 9, held(5), NONE);
-        assert_eq!((buyers.of(77), buyers.live(77, 9).len()), (BuyerUsage::Units(0, 6), 0));
+        assert_eq!(
+            (buyers.of(77), buyers.live(77, 9).len()),
+            (BuyerUsage::Units { held: 0, sold: 6 }, 0)
+        );
         update(&mut buyers, 10, sold(6), NONE);
         assert_eq!(buyers.of(77), BuyerUsage::Nothing);
         update(&mut buyers, 11, NONE, held(2));
         update(&mut buyers, 11, held(2), sold(2));
-        assert_eq!((buyers.of(77), buyers.live(77, 9).len()), (BuyerUsage::Units(0, 2), 0));
+        assert_eq!(
+            (buyers.of(77), buyers.live(77, 9).len()),
+            (BuyerUsage::Units { held: 0, sold: 2 }, 0)
+        );
         update(&mut buyers, 11, sold(2), NONE);
         assert!(buyers.is_empty());
         assert!(!fault);
-        buyers.update(77, 12, (held(1), NONE), &mut fault);
+        buyers.update(77, 12, held(1), NONE, &mut fault);
         assert!(fault, "units that nobody counted");
     }
 }

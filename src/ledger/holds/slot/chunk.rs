@@ -60,7 +60,7 @@ impl<'a> Iterator for ChunkEntries<'a> {
 }
 
 pub(crate) fn record(chunk: &[u8], position: u64) -> Option<&[u8]> {
-    entries(chunk).find(|entry| entry.0 == position).map(|entry| entry.1)
+    entries(chunk).find(|(found, _)| *found == position).map(|(_, record)| record)
 }
 
 /// Appends a record. `position` must be greater than all others in the chunk.
@@ -113,7 +113,8 @@ fn entry(chunk: &[u8], position: u64) -> Option<Range<usize>> {
     let mut all = entries(chunk);
     loop {
         let start = chunk.len().saturating_sub(all.reader.rest().len());
-        if all.next()?.0 == position {
+        let (found, _) = all.next()?;
+        if found == position {
             return Some(start..chunk.len().saturating_sub(all.reader.rest().len()));
         }
     }

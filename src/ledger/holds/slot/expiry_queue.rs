@@ -17,8 +17,12 @@ use super::segment::{SlotSegment, segment_of};
 /// Runs per slot. One long-lived hold blocks its run for later holds with shorter lifetimes.
 pub(crate) const RUNS: usize = 3;
 
-/// A hold's deadline and sequence.
-pub(crate) type Expiry = (u64, u64);
+/// A live hold's place in the queue. The order of the fields is that of sweeping.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Expiry {
+    pub(crate) deadline: u64,
+    pub(crate) sequence: u64,
+}
 
 /// Holds whose deadlines rise with their sequences.
 #[derive(Debug, Clone, Copy, Default)]
@@ -37,7 +41,9 @@ impl ExpiryQueue {
     /// Chooses the run that the hold follows most closely, or else an empty one.
     fn run_for(&self, expiry: Expiry) -> Option<usize> {
         let joins = |run: &SortedRun| {
-            run.front.is_some() && expiry.0 >= run.last.0 && expiry.1 > run.last.1
+            run.front.is_some()
+                && expiry.deadline >= run.last.deadline
+                && expiry.sequence > run.last.sequence
         };
         let follows = self.runs.iter().enumerate().filter(|(_, run)| joins(run));
         let closest = follows.max_by_key(|(_, run)| run.last).map(|(number, _)| number);
@@ -63,7 +69,7 @@ impl LargeSlot {
     /// Returns whether some run has a deadline at or before `at`.
     #[inline]
     pub(crate) fn is_due_by(&self, at: u64) -> bool {
-        self.expiry_queue.runs.iter().any(|run| run.front.is_some_and(|front| front.0 <= at))
+        self.expiry_queue.runs.iter().any(|run| run.front.is_some_and(|front| front.deadline <= at))
     }
 
     pub(crate) fn cursor(&self) -> ExpiryCursor {
@@ -74,7 +80,7 @@ impl LargeSlot {
     pub(crate) fn step(&self, cursor: &mut ExpiryCursor) -> Option<Expiry> {
         let next = cursor.runs.iter().flatten().chain(&cursor.overflow).min().copied()?;
         match cursor.runs.iter().position(|run| *run == Some(next)) {
-            Some(run) => cursor.runs[run] = self.next_in_run(run, next.1),
+            Some(run) => cursor.runs[run] = self.next_in_run(run, next.sequence),
             None => {
                 let after = (Bound::Excluded(next), Bound::Unbounded);
                 cursor.overflow = self.expiry_queue.overflow.range(after).next().copied();
@@ -92,14 +98,14 @@ impl LargeSlot {
         let run = &mut self.expiry_queue.runs[number];
         run.front = run.front.or(Some(expiry));
         run.last = expiry;
-        if let Some(segment) = self.segment_mut(segment_of(expiry.1)) {
-            segment.enter_run(number, expiry.1);
+        if let Some(segment) = self.segment_mut(segment_of(expiry.sequence)) {
+            segment.enter_run(number, expiry.sequence);
         }
     }
 
     /// Removes a hold. Its segment must exist.
     pub(crate) fn cancel_expiry(&mut self, expiry: Expiry) {
-        let sequence = expiry.1;
+        let sequence = expiry.sequence;
         let segment = self.segment_mut(segment_of(sequence));
         let run = segment.and_then(|segment| {
             let run = segment.run_of(sequence)?;
@@ -110,7 +116,7 @@ impl LargeSlot {
             self.expiry_queue.overflow.remove(&expiry);
             return;
         };
-        if self.expiry_queue.runs[run].front.is_some_and(|front| front.1 == sequence) {
+        if self.expiry_queue.runs[run].front.is_some_and(|front| front.sequence == sequence) {
             self.expiry_queue.runs[run].front = self.next_in_run(run, sequence);
         }
     }
@@ -119,7 +125,7 @@ impl LargeSlot {
     fn next_in_run(&self, run: usize, sequence: u64) -> Option<Expiry> {
         let mut segments = self.segments_from(sequence).iter();
         let next = segments.find_map(|segment| SlotSegment::next_in_run(segment, run, sequence))?;
-        Some((self.summary(next)?.expires_at, next))
+        Some(Expiry { deadline: self.summary(next)?.expires_at, sequence: next })
     }
 }
 
@@ -160,20 +166,20 @@ mod tests {
                 slot.open_page(sequence, pages.plan());
                 slot.append(sequence, &write(at));
                 slot.insert_key((sequence as u32).reverse_bits(), sequence);
-                slot.schedule_expiry((at, sequence));
-                plain.insert((at, sequence));
+                slot.schedule_expiry(Expiry { deadline: at, sequence });
+                plain.insert(Expiry { deadline: at, sequence });
             } else {
                 let place = if random(2) == 0 { 0 } else { random(plain.len() as u64) as usize };
-                let (at, sequence) = *plain.iter().nth(place).expect("in range");
-                plain.remove(&(at, sequence));
+                let Expiry { deadline: at, sequence } = *plain.iter().nth(place).expect("in range");
+                plain.remove(&Expiry { deadline: at, sequence });
                 if random(4) == 0 {
                     let later = at + random(3) * 200;
                     slot.rewrite(sequence, &write(later));
-                    slot.cancel_expiry((at, sequence));
-                    slot.schedule_expiry((later, sequence));
-                    plain.insert((later, sequence));
+                    slot.cancel_expiry(Expiry { deadline: at, sequence });
+                    slot.schedule_expiry(Expiry { deadline: later, sequence });
+                    plain.insert(Expiry { deadline: later, sequence });
                 } else {
-                    slot.cancel_expiry((at, sequence));
+                    slot.cancel_expiry(Expiry { deadline: at, sequence });
                     slot.remove(sequence);
                 }
             }

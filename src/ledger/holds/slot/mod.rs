@@ -6,6 +6,8 @@
 //!
 //! A slot is small until it needs a second chunk. The form never affects a result: a replica that
 //! loads its pages may use the other one.
+//!
+//! A *cut* is the set of pages that one checkpoint writes (`format/page/dirty.rs`).
 
 pub(crate) mod buyer_counts;
 pub(crate) mod chunk;
@@ -135,10 +137,12 @@ impl HoldSlot {
     pub(crate) fn first_sale(&mut self) -> Option<(u64, RecordSummary)> {
         let first = self.records_from(self.sales_from).find(|(_, record)| !record.is_retained());
         self.sales_from = first.map_or(self.next, |(sequence, _)| sequence);
-        Some((self.sales_from, self.summary(self.sales_from).filter(|it| it.compacted)?))
+        let summary = self.summary(self.sales_from)?;
+        summary.compacted.then_some((self.sales_from, summary))
     }
 
     fn bytes_from(&self, from: u64) -> impl Iterator<Item = (u64, &[u8])> {
+        // A small slot has only a chunk, and a large one only segments.
         let (first, only, segments) = match &self.form {
             Small(small) => (small.first_sequence(), &small.chunk[..], &[][..]),
             Large(large) => (0, &[][..], large.segments_from(from)),
@@ -165,7 +169,8 @@ impl HoldSlot {
     pub(crate) fn open_page(&mut self, sequence: u64, plan: CutStatus<'_>) -> &mut PageMarks {
         if let Small(small) = &mut self.form {
             if small.chunk.is_empty() {
-                (small.number, small.marks) = (chunk_of(sequence), PageMarks::new(plan));
+                small.number = chunk_of(sequence);
+                small.marks = PageMarks::new(plan);
             } else if small.number != chunk_of(sequence) {
                 self.form = Large(small.enlarge());
             }
@@ -217,9 +222,11 @@ impl HoldSlot {
     /// Frees a chunk's spare room if the clean-up has passed its last record with `sequence`. The
     /// remaining records will hardly change again.
     pub(crate) fn shrink_behind(&mut self, sequence: u64) {
-        if let Some(chunk) = self.chunk_mut(sequence).filter(|it| it.capacity() > it.len())
-            && chunk::entries(chunk).all(|(position, _)| position <= position_in_chunk(sequence))
-        {
+        let Some(chunk) = self.chunk_mut(sequence) else { return };
+        if chunk.capacity() == chunk.len() {
+            return;
+        }
+        if chunk::entries(chunk).all(|(position, _)| position <= position_in_chunk(sequence)) {
             // An allocator may keep the whole block for a `shrink_to_fit`.
             *chunk = chunk.as_slice().to_vec();
         }
@@ -296,42 +303,52 @@ impl HoldSlot {
         &mut self,
         buyer: u64,
         sequence: u64,
-        shares: (BuyerShare, BuyerShare),
+        before: BuyerShare,
+        after: BuyerShare,
         fault: &mut bool,
     ) {
         match &mut self.form {
-            Small(small) => small.set_share(sequence, buyer, shares.1),
-            Large(large) => large.buyers.update(buyer, sequence as u32, shares, fault),
+            Small(small) => small.set_share(sequence, buyer, after),
+            Large(large) => large.buyers.update(buyer, sequence as u32, before, after, fault),
         }
     }
 
     /// Returns a buyer's units at `now`: (in unexpired holds, sold).
     pub(crate) fn usage(&self, hash: u64, buyer: &str, now: u64) -> (u64, u64) {
-        let due = |sequence: u64| {
-            let record = self.record(sequence);
-            let record = record.filter(|it| it.is_due(now) && it.buyer == Some(buyer));
-            record.map_or(0, |record| record.claimed())
-        };
-        let large = match &self.form {
-            Large(large) => large,
+        match &self.form {
             Small(small) => {
-                return small.shares(hash).fold((0, 0), |(held, sold), (sequence, share)| {
-                    let unexpired = share.held.saturating_sub(due(sequence));
-                    (unexpired.saturating_add(held), share.sold.saturating_add(sold))
-                });
+                let mut held = 0_u64;
+                let mut sold = 0_u64;
+                for (sequence, share) in small.shares(hash) {
+                    let due = self.due_units(sequence, buyer, now);
+                    held = held.saturating_add(share.held.saturating_sub(due));
+                    sold = sold.saturating_add(share.sold);
+                }
+                (held, sold)
             }
-        };
-        let full = |low| full_sequence(low, self.next);
-        match large.buyers.of(hash) {
-            BuyerUsage::Nothing => (0, 0),
-            BuyerUsage::One(low) => (large.units(full(low)).saturating_sub(due(full(low))), 0),
-            BuyerUsage::Units(0, sold) => (0, sold),
-            BuyerUsage::Units(held, sold) => {
-                let holds = large.buyers.live(hash, BUYERS_HOLDS_MAX).into_iter();
-                let due = holds.fold(0_u64, |sum, low| sum.saturating_add(due(full(low))));
-                (held.saturating_sub(due), sold)
-            }
+            Large(large) => match large.buyers.of(hash) {
+                BuyerUsage::Nothing => (0, 0),
+                BuyerUsage::One(low) => {
+                    let sequence = full_sequence(low, self.next);
+                    let held = large.units(sequence);
+                    (held.saturating_sub(self.due_units(sequence, buyer, now)), 0)
+                }
+                BuyerUsage::Units { held: 0, sold } => (0, sold),
+                BuyerUsage::Units { mut held, sold } => {
+                    for low in large.buyers.live(hash, BUYERS_HOLDS_MAX) {
+                        let sequence = full_sequence(low, self.next);
+                        held = held.saturating_sub(self.due_units(sequence, buyer, now));
+                    }
+                    (held, sold)
+                }
+            },
         }
+    }
+
+    /// Returns the units of a hold if it is this buyer's and past its deadline, or else zero.
+    fn due_units(&self, sequence: u64, buyer: &str, now: u64) -> u64 {
+        let Some(record) = self.record(sequence) else { return 0 };
+        if record.is_due(now) && record.buyer == Some(buyer) { record.claimed() } else { 0 }
     }
 
     // Deadlines.
@@ -372,7 +389,7 @@ impl HoldSlot {
     #[inline]
     pub(crate) fn schedule_expiry(&mut self, expiry: Expiry) {
         match &mut self.form {
-            Small(small) => small.set_deadline(expiry.1, Some(expiry.0)),
+            Small(small) => small.set_deadline(expiry.sequence, Some(expiry.deadline)),
             Large(large) => large.schedule_expiry(expiry),
         }
     }
@@ -380,7 +397,7 @@ impl HoldSlot {
     /// Removes a live hold. Its record must exist.
     pub(crate) fn cancel_expiry(&mut self, expiry: Expiry) {
         match &mut self.form {
-            Small(small) => small.set_deadline(expiry.1, None),
+            Small(small) => small.set_deadline(expiry.sequence, None),
             Large(large) => large.cancel_expiry(expiry),
         }
     }

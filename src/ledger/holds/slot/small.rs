@@ -97,15 +97,16 @@ impl SmallSlot {
     }
 
     pub(super) fn set_deadline(&mut self, sequence: u64, at: Option<u64>) {
-        self.change(sequence, |it| {
-            (it.has_deadline, it.deadline) = (at.is_some(), at.unwrap_or(0))
+        self.change(sequence, |record| {
+            record.has_deadline = at.is_some();
+            record.deadline = at.unwrap_or(0);
         });
     }
 
     /// Returns the first deadline after `after`, or the first of all.
     pub(super) fn due_after(&self, after: Option<Expiry>) -> Option<Expiry> {
         let live = self.listed().filter(|(_, record)| record.has_deadline);
-        let all = live.map(|(sequence, record)| (record.deadline, sequence));
+        let all = live.map(|(sequence, record)| Expiry { deadline: record.deadline, sequence });
         all.filter(|expiry| Some(*expiry) > after).min()
     }
 
@@ -118,11 +119,11 @@ impl SmallSlot {
             if record.has_key {
                 large.index.insert(record.fragment, sequence);
             }
-            let shares = (BuyerShare::default(), record.share());
+            let before = BuyerShare::default();
             // The slot's own sums have already been checked for overflow.
-            large.buyers.update(record.buyer, sequence as u32, shares, &mut false);
+            large.buyers.update(record.buyer, sequence as u32, before, record.share(), &mut false);
             if record.has_deadline {
-                large.schedule_expiry((record.deadline, sequence));
+                large.schedule_expiry(Expiry { deadline: record.deadline, sequence });
             }
         }
         large
