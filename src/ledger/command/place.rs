@@ -1,5 +1,12 @@
 //! Places a hold.
 //!
+//! [`Ledger::place`] has two steps. [`Ledger::check_place`] changes nothing, and returns either a
+//! [`PlacePlan`] or the final answer: a refusal, or the hold of a retry. [`Ledger::apply_plan`]
+//! then stores the hold.
+//!
+//! A hold is *due* if its deadline has passed but it still has its units. A *sweep* expires it,
+//! which frees them. A record's *parts* are its optional fields, such as its seats.
+//!
 //! The receipt is checked before mode, limit and stock, so a retry always finds its hold. Runs of
 //! similar placements take the faster path in `entry/batch_placement.rs`.
 
@@ -94,12 +101,14 @@ impl<'a> PlaceRef<'a> {
     }
 }
 
+/// A placement that has passed its checks.
 #[derive(Debug)]
 pub(crate) struct PlacePlan {
     pub(crate) location: KeyLocation,
     pub(crate) demand: Demand,
     /// Whether due holds must be swept before the units can be chosen.
     pub(crate) sweeps_first: bool,
+    /// The optional fields of the new record.
     pub(crate) parts: OwnedParts,
     /// Replaces the deadline that follows from the lifetime.
     pub(crate) expires_at: Option<u64>,
@@ -107,6 +116,7 @@ pub(crate) struct PlacePlan {
     pub(crate) waits: bool,
     /// The change of the hold that the placement replaces.
     pub(crate) succession: Option<Box<Succession>>,
+    /// The plans of the lines that are placed together with a cart.
     pub(crate) lines: Vec<PlacePlan>,
     /// The units and terms that an order takes over from its predecessor.
     pub(crate) handover: Option<Box<OrderHandover>>,
@@ -133,6 +143,7 @@ impl PlacePlan {
         }
     }
 
+    /// Adds the choice of named units to the plan.
     #[inline]
     pub(crate) fn take(&mut self, units: UnitPlan) {
         match units {
@@ -141,6 +152,22 @@ impl PlacePlan {
             UnitPlan::SweepFirst => self.sweeps_first = true,
         }
     }
+}
+
+/// The state of a cart that has all its lines (`gathered.rs`).
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CompleteCart<'a> {
+    pub(crate) parts: &'a OwnedParts,
+    /// The cart's longest lifetime.
+    pub(crate) life_ms: u64,
+}
+
+/// A hold that has just been stored.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InsertedHold {
+    /// The number of its record in the key's slot.
+    pub(crate) sequence: u64,
+    pub(crate) expires_at: u64,
 }
 
 impl Handler for Place {
@@ -164,6 +191,7 @@ impl Handler for Place {
     }
 
     fn apply(place: &Self, _: Self::Plan, ledger: &mut Ledger) -> Answer {
+        // `place` makes its own plan, because it may have to sweep first.
         let place = place.borrowed();
         ledger.place(place, ledger.hashes(place.buyer, place.key))
     }
@@ -173,11 +201,14 @@ impl Ledger {
     /// Like [`Ledger::precheck`] for a placement, reusing hashes from [`Ledger::prefetch_places`].
     #[doc(hidden)]
     pub fn precheck_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
-        let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+        let Prefetched(hashes) = prefetched;
+        let hashes = hashes.unwrap_or_else(|| self.hashes(place.buyer, place.key));
         self.check_place(place, hashes).map(|plan| plan.demand).into()
     }
 
+    /// Plans a placement. The error is the final answer: a refusal, or the hold of a retry.
     pub(crate) fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
+        // Without `..`, a new option does not compile until it has been considered here.
         let PlaceOptions {
             choice,
             wait_ms: _,
@@ -204,21 +235,25 @@ impl Ledger {
         if place.ttl_ms == Some(0) {
             return invalid("ttl_ms", "must be at least 1");
         }
-        let buyer = place.buyer;
-        let found @ (location, item, bucket) = self.locate_placement(hashes, place)?;
+
+        let found = self.locate_placement(hashes, place)?;
+        let (location, item, bucket) = found;
         if planted(Fault::LimitBeforeKey) {
-            self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+            self.grant(location, bucket, place.buyer, item.rules.limit, place.quantity)?;
         }
         if planted(Fault::SeatsBeforeKey) {
             bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
         }
         if let Some(order) = place.order() {
             return self.plan_order(order, found);
-        } else if let Some(hold) = &HoldRef::at(found) {
+        }
+        if let Some(hold) = &HoldRef::at(found) {
+            // The key has a record, so this is a retry.
             self.check_comparable(place, hold)?;
             self.check_same_request(place, hold, hold.record.check_same_lines(cart.as_deref()))?;
             return self.replay(hold);
         }
+
         self.check_terms(place, location, item)?;
         match place.options.predecessor() {
             Some(predecessor) => self.plan_replacement(place, predecessor, found),
@@ -284,9 +319,11 @@ impl Ledger {
             return refuse(Refusal::KeyVoided);
         }
         // A recorded sale has lost the fields of its placement, so none can be compared.
-        if let Some(sale) =
-            self.sale_instead_of(hold)?.or(record.is_recorded_sale().then_some(*hold))
-        {
+        let mut sale = self.sale_instead_of(hold)?;
+        if sale.is_none() && record.is_recorded_sale() {
+            sale = Some(*hold);
+        }
+        if let Some(sale) = sale {
             self.check_return_recorded(place, &[*hold, sale])?;
             return self.ended(&sale);
         }
@@ -327,25 +364,37 @@ impl Ledger {
         check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))
     }
 
+    /// Checks a placement and carries it out.
     pub(crate) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
+        // A sale that has been paid already is recorded, not held.
         if place.options.paid {
             return self.place_paid(place);
-        } else if !place.whole_lines().is_empty() {
+        }
+        // A cart that brings its lines is placed together with them.
+        if !place.whole_lines().is_empty() {
             return self.place_whole(place, hashes);
         }
-        let mut plan = self.check_place(place, hashes);
-        if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
-            && let Some(bucket) = self.buckets.get_mut(&location.bucket)
+
+        let mut checked = self.check_place(place, hashes);
+        // Due holds stand in the way of choosing named units. A check cannot sweep them, so that
+        // happens here, as far as the entry's budget allows, and the choice is made again.
+        if let Ok(plan) = &checked
+            && plan.sweeps_first
+            && let Some(bucket) = self.buckets.get_mut(&plan.location.bucket)
         {
             bucket.reclaim(u64::MAX, &mut self.context);
-            plan = self.check_place(place, hashes);
+            checked = self.check_place(place, hashes);
         }
-        match plan {
-            Ok(plan) => {
-                self.begin_payment(&plan).unwrap_or_else(|| self.apply_plan(place, hashes, &plan))
-            }
-            Err(answer) => *answer,
+        let plan = match checked {
+            Ok(plan) => plan,
+            Err(answer) => return *answer,
+        };
+
+        // The repeat of an order may only begin its payment, which needs no new hold.
+        if let Some(answer) = self.begin_payment(&plan) {
+            return answer;
         }
+        self.apply_plan(place, hashes, &plan)
     }
 
     /// Inserts a checked hold, and ends its predecessor.
@@ -363,21 +412,24 @@ impl Ledger {
         }
     }
 
-    /// Inserts a checked hold, and returns its sequence and deadline. With `gathered`, the parts
-    /// and the life of a complete cart, the hold is stored as it would be after step 3.
+    /// Stores the record of a checked hold. Returns `None` if its bucket or item is not here.
+    ///
+    /// A cart usually begins with a short deadline, and gets its full one from [`Gathered`]. With
+    /// `complete_cart` it is stored in that later state at once, which saves a second write.
     #[inline]
     pub(crate) fn insert_record(
         &mut self,
         place: PlaceRef<'_>,
         hashes: KeyHashes,
         plan: &PlacePlan,
-        gathered: Option<(&OwnedParts, u64)>,
-    ) -> Option<(u64, u64)> {
+        complete_cart: Option<CompleteCart<'_>>,
+    ) -> Option<InsertedHold> {
         let fits_extensions = self.follows(Rule::ExtensionsFitRecord);
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
         let bucket = buckets.get_mut(&location.bucket)?;
         let item = items.get(&location.item)?;
+
         let mut record = new_hold(place, item, context);
         if let Some(succession) = &plan.succession {
             succession.pass_budget_to(&mut record);
@@ -385,56 +437,64 @@ impl Ledger {
         if plan.waits {
             record.status = RecordStatus::Waiting;
         } else {
+            // The check has counted on the units of due holds, so those are swept now.
             bucket.reclaim_units(plan.parts.borrowed(), context);
             bucket.reclaim(place.quantity, context);
         }
-        record.expires_at = plan.expires_at.unwrap_or(record.expires_at);
-        let referred =
-            ReferredHold::of(location, item, bucket).map(|it| plan.parts.borrowed().with(&it));
-        record.parts = referred.as_ref().unwrap_or(&plan.parts).borrowed();
+        if let Some(expires_at) = plan.expires_at {
+            record.expires_at = expires_at;
+        }
+        // The record of a key that a dormant bucket has referred here gets one more part.
+        let referred = ReferredHold::of(location, item, bucket);
+        let parts_with_referral = referred.map(|part| plan.parts.borrowed().with(&part));
+        record.parts = parts_with_referral.as_ref().unwrap_or(&plan.parts).borrowed();
         if fits_extensions {
             record.fit_extensions();
         }
-        if let Some((parts, life_ms)) = gathered {
+
+        if let Some(cart) = complete_cart {
+            // The events still get the first state, as if the cart were written twice.
             if let Some(events) = &mut context.events {
                 let sequence = bucket.holds.slots.get_or_new(hashes.slot).next;
-                events.hold(
-                    RecordAddress { bucket: bucket.key, slot: hashes.slot, sequence },
-                    None,
-                    &record,
-                );
+                let address = RecordAddress { bucket: bucket.key, slot: hashes.slot, sequence };
+                events.hold(address, None, &record);
             }
-            record.parts = parts.borrowed();
-            record.begin_full_life(life_ms);
+            record.parts = cart.parts.borrowed();
+            record.begin_full_life(cart.life_ms);
             record.await_payment(0);
         }
-        // The first receipt needs a timer even if kept sales have one: theirs may be much later.
-        let is_first = bucket.holds.generations.is_empty();
+
+        let is_first_receipt = bucket.holds.generations.is_empty();
         let expires_at = record.expires_at;
         let sequence = bucket.insert(hashes, record, context);
-        if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
+
+        // The first receipt needs a timer even if kept sales have one: theirs may be much later.
+        if is_first_receipt && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
             self.schedule_forgetting(location.bucket);
         }
-        self.schedule_after_cart((location.bucket, self.context.now.0 / HOUR_MS), false);
-        if let Some(OrderRepeat::Renews(old)) = plan.repeat {
-            self.finish_renewal(
-                old,
-                RecordAddress { bucket: location.bucket, slot: location.slot, sequence },
-            );
+        // An unfinished cart or line is not forgotten, which may move that timer.
+        let hour = self.context.now.0 / HOUR_MS;
+        self.schedule_after_cart((location.bucket, hour), false);
+        if let Some(OrderRepeat::Renews(expired)) = plan.repeat {
+            let renewed = RecordAddress { bucket: location.bucket, slot: location.slot, sequence };
+            self.finish_renewal(expired, renewed);
         }
-        Some((sequence, expires_at))
+        Some(InsertedHold { sequence, expires_at })
     }
 
+    /// Stores a checked hold, and builds its answer.
     fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
-        let Some((sequence, expires_at)) = self.insert_record(place, hashes, plan, None) else {
+        let Some(inserted) = self.insert_record(place, hashes, plan, None) else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        let location = plan.location;
         if self.context.unanswered {
             return Answer::Settled;
         }
-        let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
-        let Some((item, bucket)) = found else { return Answer::Settled };
+        let InsertedHold { sequence, expires_at } = inserted;
+        let location = plan.location;
+        let Some(item) = self.items.get(&location.item) else { return Answer::Settled };
+        let Some(bucket) = self.buckets.get(&location.bucket) else { return Answer::Settled };
+        // Only the full view shows a hold's parts. A plain hold gets the short answer.
         if !plan.parts.borrowed().is_empty()
             && let Some(record) = bucket.record(location.slot, sequence)
         {

@@ -314,12 +314,9 @@ impl Ledger {
         for ((line, plan), number) in new.lines.iter().zip(plans).zip(usize::from(new.first)..) {
             let key = keys.nth(number);
             plan.parts.set(&link);
-            let (sequence, _) = self.insert_record(
-                new.placement(line, key),
-                self.hashes(new.buyer, key),
-                plan,
-                None,
-            )?;
+            let hashes = self.hashes(new.buyer, key);
+            let sequence =
+                self.insert_record(new.placement(line, key), hashes, plan, None)?.sequence;
             inserted(
                 self,
                 RecordAddress { bucket: plan.location.bucket, slot: plan.location.slot, sequence },

@@ -10,7 +10,7 @@ use super::{BundleRole, CartPart, CartRole, LinePart, WholeLine};
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::KeyHashes;
 use crate::validate::{Checked, require};
-use crate::{Answer, Ledger, PlacePlan, PlaceRef, RecordAddress, Refusal, UnixMs};
+use crate::{Answer, CompleteCart, Ledger, PlacePlan, PlaceRef, RecordAddress, Refusal, UnixMs};
 
 impl<'a> PlaceRef<'a> {
     /// Returns the lines of a whole cart. Any other placement has none.
@@ -123,8 +123,8 @@ impl Ledger {
     ) -> Option<Answer> {
         let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
         let is_gathered = self.is_gathered_at_once(cart, &plan);
-        let gathered = is_gathered.then_some((&parts, life_ms));
-        let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
+        let complete = is_gathered.then_some(CompleteCart { parts: &parts, life_ms });
+        let sequence = self.insert_record(cart, hashes, &plan, complete)?.sequence;
         let at = RecordAddress { bucket: plan.location.bucket, slot: plan.location.slot, sequence };
         let now = self.now().0;
         let id = self.id_of(self.buckets.get(&at.bucket)?, at.slot, at.sequence, now);
