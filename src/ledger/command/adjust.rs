@@ -85,8 +85,8 @@ impl Change {
 }
 
 pub(crate) enum AdjustPlan {
-    Total(ItemRef, TotalDelta, Demand),
-    Protected(ItemRef, TotalDelta, ProtectedUnits),
+    Total { item: ItemRef, delta: TotalDelta, demand: Demand },
+    Protected { item: ItemRef, delta: TotalDelta, protected: ProtectedUnits },
     Shelf(ShelfChange),
     Claim,
     Move(SendStock, SendPlan),
@@ -95,15 +95,16 @@ pub(crate) enum AdjustPlan {
 impl AdjustPlan {
     pub(super) fn demand(&self) -> Demand {
         match self {
-            AdjustPlan::Total(.., demand) => *demand,
+            AdjustPlan::Total { demand, .. } => *demand,
             AdjustPlan::Move(_, plan) => plan.demand,
-            AdjustPlan::Protected(..) | AdjustPlan::Shelf(_) | AdjustPlan::Claim => {
+            AdjustPlan::Protected { .. } | AdjustPlan::Shelf(_) | AdjustPlan::Claim => {
                 Demand::default()
             }
         }
     }
 }
 
+/// What an adjustment has done, for its receipt and its answer.
 pub(super) struct StockEffect {
     total_before: Option<u64>,
     is_no_op: bool,
@@ -155,7 +156,7 @@ impl Handler for Adjust {
 
     fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
-            AdjustPlan::Total(..) | AdjustPlan::Protected(..) | AdjustPlan::Shelf(_) => {
+            AdjustPlan::Total { .. } | AdjustPlan::Protected { .. } | AdjustPlan::Shelf(_) => {
                 match ledger.change_stock(adjust, plan, MovementKind::Delta) {
                     Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
                     None => Answer::Noted,
@@ -187,35 +188,38 @@ impl Ledger {
         self.check_counted(key)?;
         if let Some(protection) = adjust.protect {
             let protected = self.plan_protection(key, adjust.change, protection)?;
-            let (delta, _) = self.check_total_change((key, item), home, adjust.change)?;
-            return Ok(AdjustPlan::Protected(key, delta, protected));
+            let (delta, _) = self.check_total_change(key, item, home, adjust.change)?;
+            return Ok(AdjustPlan::Protected { item: key, delta, protected });
         }
         if let Some(bucket) = self.tracked(key) {
-            if let Some(needed) = adjust.change.removed().filter(|_| adjust.only_free) {
+            if adjust.only_free
+                && let Some(needed) = adjust.change.removed()
+            {
                 check_free(bucket, needed, self.context.now)?;
             }
-            return shelf_change(adjust.change, (key, item), bucket).map(AdjustPlan::Shelf);
+            return shelf_change(adjust.change, key, item, bucket).map(AdjustPlan::Shelf);
         }
         if let Change::Set { .. } = adjust.change {
             // An old total would replace the units that were sent.
             self.check_not_linked(key, "set_total")?;
             self.check_no_deficit(key, "set_total")?;
         }
-        let (delta, demand) = self.check_total_change((key, item), home, adjust.change)?;
-        Ok(AdjustPlan::Total(key, delta, demand))
+        let (delta, demand) = self.check_total_change(key, item, home, adjust.change)?;
+        Ok(AdjustPlan::Total { item: key, delta, demand })
     }
 
     pub(super) fn check_total_change(
         &self,
-        (key, item): (ItemRef, &StoredItem),
+        key: ItemRef,
+        item: &StoredItem,
         home: &HomeRecord,
         change: Change,
     ) -> Checked<(TotalDelta, Demand)> {
         let TotalDelta { raise, lower, region } = total_delta(change, item, home)?;
-        if lower > 0 && !item.is_whole() {
-            return refuse(Refusal::LowerInSteps);
-        }
         if lower > 0 {
+            if !item.is_whole() {
+                return refuse(Refusal::LowerInSteps);
+            }
             self.check_idle(home)?;
         }
         let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
@@ -224,17 +228,18 @@ impl Ledger {
         let now = self.context.now.0;
         let stock = &bucket.stock;
         let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
-        let Some(raised) = raised.filter(|_| stock.received().checked_add(raise).is_some()) else {
+        let Some(raised) = raised else { return infeasible("delta", Obstacle::LargestTotal) };
+        if stock.received().checked_add(raise).is_none() {
             return infeasible("delta", Obstacle::LargestTotal);
-        };
+        }
         // A bucket that accepted units that were never sent can exceed the item's total.
         let taken = bucket.live(now).saturating_add(stock.sold());
-        let free = bucket.reachable(now, lower, self.context.sweeps_left);
-        let free = free.min(raised.saturating_sub(taken));
+        let rest_of_total = raised.saturating_sub(taken);
+        let free = bucket.reachable(now, lower, self.context.sweeps_left).min(rest_of_total);
         if lower > free {
             return refuse(Refusal::StockCommitted {
                 needed: lower,
-                available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
+                available: self.reported_stock(bucket, free).min(rest_of_total),
                 held: bucket.live(now),
                 sold: stock.sold(),
             });
@@ -252,15 +257,15 @@ impl Ledger {
         cause: MovementKind,
     ) -> Option<(ItemRef, StockEffect)> {
         match plan {
-            AdjustPlan::Total(key, delta, _) => {
-                if (delta.raise, delta.lower) != (0, 0)
+            AdjustPlan::Total { item: key, delta, .. } => {
+                if !delta.is_zero()
                     && let Some(item) = self.touch_item(key)
                 {
                     item.revise();
                 }
                 Some((key, self.adjust_total(key, adjust, delta, cause)))
             }
-            AdjustPlan::Protected(key, delta, protected) => {
+            AdjustPlan::Protected { item: key, delta, protected } => {
                 let effect = self.adjust_total(key, adjust, delta, cause);
                 self.protect(key, protected);
                 Some((key, effect))
@@ -307,7 +312,7 @@ impl Ledger {
         delta: TotalDelta,
         cause: MovementKind,
     ) -> StockEffect {
-        let is_no_op = delta.raise == 0 && delta.lower == 0;
+        let is_no_op = delta.is_zero();
         self.note_adjustment(key, cause, delta.units(), &adjust.reason);
         if delta.region.is_some() && !is_no_op {
             self.note_moved_quotas(key);
@@ -357,7 +362,8 @@ fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> 
 /// Resolves a change of a tracked item's wanted total. Holds never stand in its way.
 fn shelf_change(
     change: Change,
-    (key, item): (ItemRef, &StoredItem),
+    key: ItemRef,
+    item: &StoredItem,
     bucket: &Bucket,
 ) -> Checked<ShelfChange> {
     let (field, wanted) = match change {
@@ -379,10 +385,15 @@ fn shelf_change(
         Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
     };
     let change = ShelfChange { item: key, wanted, allowance: bucket.shelf_allowance() };
-    bucket.check_shelf(field, change).map(|()| change)
+    bucket.check_shelf(field, change)?;
+    Ok(change)
 }
 
 impl TotalDelta {
+    fn is_zero(&self) -> bool {
+        self.raise == 0 && self.lower == 0
+    }
+
     /// Returns the change as one signed number.
     pub(super) fn units(&self) -> i64 {
         signed(self.raise).saturating_sub_unsigned(self.lower)
@@ -396,7 +407,7 @@ pub(crate) fn total_delta(
     item: &StoredItem,
     home: &HomeRecord,
 ) -> Checked<TotalDelta> {
-    let only = (home.plans.len() == 1).then(|| home.plans.keys().next().cloned()).flatten();
+    let sole_region = if home.plans.len() == 1 { home.plans.keys().next().cloned() } else { None };
     let (raise, lower, ordinal) = match change {
         Change::Raise(units) => (units, 0, None),
         Change::Lower(units) => (0, units, None),
@@ -408,11 +419,17 @@ pub(crate) fn total_delta(
             (total.saturating_sub(home.total), home.total.saturating_sub(total), None)
         }
     };
-    let region = match ordinal.map(|ordinal| item.region_of(ordinal)) {
-        None => only,
-        Some(None) => return refuse(Refusal::RegionNotFound),
-        Some(Some(region)) if region.closed => return infeasible("region", Obstacle::ClosedRegion),
-        Some(Some(region)) => Some((*region.name).to_owned()),
+    let region = match ordinal {
+        None => sole_region,
+        Some(ordinal) => {
+            let Some(region) = item.region_of(ordinal) else {
+                return refuse(Refusal::RegionNotFound);
+            };
+            if region.closed {
+                return infeasible("region", Obstacle::ClosedRegion);
+            }
+            Some((*region.name).to_owned())
+        }
     };
     let quotas = sum_of_quotas(home.plans.values());
     let of_region = region.as_ref().and_then(|region| home.plans.get(region));

@@ -93,8 +93,8 @@ impl AdjustMany {
     fn hash(&self) -> u64 {
         let mut changes = Vec::from_iter(&self.changes);
         changes.sort_unstable();
-        changes.iter().fold(xxh3_64(self.reason.as_bytes()), |hash, it| {
-            let bytes = value::to_bytes(&(&it.item, it.delta, it.only_free));
+        changes.iter().fold(xxh3_64(self.reason.as_bytes()), |hash, change| {
+            let bytes = value::to_bytes(&(&change.item, change.delta, change.only_free));
             xxh3_64_with_seed(&bytes.unwrap_or_default(), hash)
         })
     }
@@ -116,28 +116,32 @@ impl AdjustMany {
         for known in items.filter_map(|(_, item)| ledger.known_adjustment(item, "", &self.key)) {
             if matches!(known.change, RecordedChange::Joint(_, hash) if hash == request) {
                 return answer_now(self.answer(ledger, true));
-            } else if let RecordedChange::Refused(stored) = &known.change {
+            }
+            if let RecordedChange::Refused(stored) = &known.change {
                 refusal = Some(stored);
             }
             conflict = Some(if known.reason == self.reason { "changes" } else { "reason" });
         }
-        refusal.map_or_else(|| check_retry(conflict), |it| refuse(it.among(self.names())))
+        if let Some(stored) = refusal {
+            return refuse(stored.among(self.names()));
+        }
+        check_retry(conflict)
     }
 
     fn plan(&self, at: usize, ledger: &Ledger) -> Checked<(Adjust, AdjustPlan)> {
-        let own @ ItemDelta { item, delta, only_free } = &self.changes[at];
+        let own = &self.changes[at];
+        let ItemDelta { item, delta, only_free } = own;
         let is_first = self.changes[..at].iter().all(|earlier| earlier.item != *item);
         require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
         let name = self.name_of(own).owned();
         let units = delta.unsigned_abs();
         let rule =
             "must have one bucket: adjust a spread item by a call of its own, or collapse it";
-        let is_sole = ledger.item_at_home(&name)?.1.is_whole();
-        require(
-            is_sole || (*delta > 0 && ledger.follows(Rule::JointAdjustmentMayRaiseSpreadItem)),
-            "item",
-            rule,
-        )?;
+        let (_, stored) = ledger.item_at_home(&name)?;
+        if !stored.is_whole() {
+            let may_raise = ledger.follows(Rule::JointAdjustmentMayRaiseSpreadItem);
+            require(may_raise && *delta > 0, "item", rule)?;
+        }
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
         let key = self.key.clone();
         let reason = self.reason.clone();

@@ -57,7 +57,9 @@ impl Handler for Archive {
     }
 
     fn apply(archive: &Self, old: Self::Plan, ledger: &mut Ledger) -> Answer {
-        old.into_iter().for_each(|number| ledger.volumes.remove(number, &mut ledger.context));
+        for number in old {
+            ledger.volumes.remove(number, &mut ledger.context);
+        }
         let mut draft = VolumeDraft::new();
         archive.sales.iter().try_for_each(|first| ledger.archive_row(*first, &mut draft));
         let mut items = archive.adjusted.iter();

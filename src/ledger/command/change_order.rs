@@ -66,9 +66,15 @@ pub enum LineSelector {
 
 /// The effect of a change under a new key.
 enum ChangeVerdict {
-    Acts(Box<OrderChangePlan>),
+    Acts {
+        plan: Box<OrderChangePlan>,
+        receipt: OperationReceipt,
+    },
     /// The refusal is stored.
-    Ends(Box<Refusal>),
+    Ends {
+        why: Box<Refusal>,
+        receipt: OperationReceipt,
+    },
 }
 
 impl Handler<Box<ChangeOrder>> for ChangeOrder {
@@ -96,7 +102,10 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
         validate::key(&change.key)?;
         change.check_lists()?;
         let head = ledger.hold(&change.order, &change.tenant)?;
-        if head.order().is_some_and(|it| it.acts_at_once(ledger) && it.settles_first(ledger)) {
+        if let Some(order) = head.order()
+            && order.acts_at_once(ledger)
+            && order.settles_first(ledger)
+        {
             return Ok(());
         }
         change.decide(ledger).map(drop)
@@ -106,16 +115,19 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
         let at = change.order.address();
         ledger.settle_order(at);
         let mut decided = change.decide(ledger);
-        if matches!(&decided, Ok((_, ChangeVerdict::Acts(plan))) if ledger.sweep_for(plan.needs()))
+        if let Ok(ChangeVerdict::Acts { plan, .. }) = &decided
+            && ledger.sweep_for(plan.needs())
         {
             decided = change.decide(ledger);
         }
         match decided {
-            Ok((receipt, ChangeVerdict::Acts(plan))) => ledger.change_order(change, *plan, receipt),
-            Ok((receipt, ChangeVerdict::Ends(why))) => {
+            Ok(ChangeVerdict::Acts { plan, receipt }) => {
+                ledger.change_order(change, *plan, receipt)
+            }
+            Ok(ChangeVerdict::Ends { why, receipt }) => {
                 if let Some(book) = ledger.buckets.get_mut(&at.bucket) {
-                    book.update(at.slot, at.sequence, None, &mut ledger.context, |it| {
-                        it.remember_change(receipt)
+                    book.update(at.slot, at.sequence, None, &mut ledger.context, |record| {
+                        record.remember_change(receipt)
                     });
                 }
                 Answer::Refused(Refusal::Final { why })
@@ -136,16 +148,17 @@ impl ChangeOrder {
 
     /// Returns the hash by which retries are compared. The sequence of a list does not count.
     fn fingerprint(&self) -> u64 {
-        let returns = self.returns.iter().map(|it| {
-            let names = it.units.as_ref().map(UnitIds::sorted);
-            let units = (&it.line, it.quantity, names, it.write_off, it.after_shipment);
-            xxh3_64(&value::to_bytes(&units).unwrap_or_default())
+        let returns = self.returns.iter().map(|returned| {
+            let ChangedUnits { line, quantity, units, write_off, after_shipment } = returned;
+            let names = units.as_ref().map(UnitIds::sorted);
+            let fields = (line, *quantity, names, *write_off, *after_shipment);
+            xxh3_64(&value::to_bytes(&fields).unwrap_or_default())
         });
         returns.chain(self.lines.iter().map(WholeLine::fingerprint)).fold(0, u64::wrapping_add)
     }
 
     /// Answers a known key or a plain refusal. Otherwise returns the effect and its receipt.
-    fn decide(&self, ledger: &Ledger) -> Checked<(OperationReceipt, ChangeVerdict)> {
+    fn decide(&self, ledger: &Ledger) -> Checked<ChangeVerdict> {
         let head = ledger.hold(&self.order, &self.tenant)?;
         let request = self.fingerprint();
         let order = match head.kind() {
@@ -158,44 +171,49 @@ impl ChangeOrder {
             }
         };
         let (key, known) = ledger.known_operation(&head.record, &self.key);
-        let [acts, ends] = [false, true].map(|is_refused| OperationReceipt {
+        let receipt = |is_refused| OperationReceipt {
             key,
             arguments: HoldOperation::Change { request, is_refused },
             units: 0,
-        });
+        };
+        let acts = receipt(false);
+        let ends = receipt(true);
         if let Some(known) = &known {
             if known.arguments == acts.arguments || ledger.repeats_change(order, self, known.key) {
                 let hold = ledger.view_with_lines(&head);
                 return answer_now(Answer::Hold { hold, replayed: true });
             }
             check_retry(ledger.operation_conflict(acts.arguments, known, &head.record))?;
-            let why = match ledger.plan_change(order, self) {
+            // The key's refusal is stored, but not its cause: show the present one, if any.
+            let cause = match ledger.plan_change(order, self) {
+                Ok(_) => None,
                 Err(answer) if answer.lacks_facts() => return Err(answer),
-                planned => planned.err().and_then(|it| lasting(&it)),
+                Err(answer) => lasting(&answer),
             };
-            return refuse(Refusal::Final { why: why.unwrap_or(Box::new(Refusal::KeyVoided)) });
-        } else if !head.record.has_room_for_change() {
+            return refuse(Refusal::Final { why: cause.unwrap_or(Box::new(Refusal::KeyVoided)) });
+        }
+        if !head.record.has_room_for_change() {
             return self.never(&format!(
                 "names an order with no room for more of its 40 receipts. {SECOND_ORDER}"
             ));
         }
         match ledger.plan_change(order, self) {
-            Ok(plan) => Ok((acts, ChangeVerdict::Acts(Box::new(plan)))),
+            Ok(plan) => Ok(ChangeVerdict::Acts { plan: Box::new(plan), receipt: acts }),
             Err(answer) if self.may_borrow(&answer, ledger) => Err(answer),
-            Err(answer) => {
-                let why = lasting(&answer).filter(|_| self.is_final).ok_or(answer)?;
-                Ok((ends, ChangeVerdict::Ends(why)))
-            }
+            Err(answer) => match lasting(&answer) {
+                Some(why) if self.is_final => Ok(ChangeVerdict::Ends { why, receipt: ends }),
+                Some(_) | None => Err(answer),
+            },
         }
     }
 
     /// Returns whether a line is refused for units that another bucket may have.
     pub(crate) fn may_borrow(&self, answer: &Answer, ledger: &Ledger) -> bool {
         let Answer::Refused(why) = answer else { return false };
-        let Some(dry) = why.dry_line().filter(|_| ledger.follows(Rule::FinalChangeBorrowsFirst))
-        else {
+        if !ledger.follows(Rule::FinalChangeBorrowsFirst) {
             return false;
-        };
+        }
+        let Some(dry) = why.dry_line() else { return false };
         let item = ledger.named(NameRef { tenant: &self.tenant, item: &dry.item });
         item.is_some_and(|(_, item)| item.record.layout.len() > 1) && self.exhausted != Some(dry)
     }
@@ -209,7 +227,7 @@ impl ChangeOrder {
     /// Returns the buyer who competes for the lines. The repeat of a lost change has none.
     pub fn buyer<'a>(&self, ledger: &'a Ledger) -> Option<&'a str> {
         let HoldRef { record, item, .. } = ledger.hold(&self.order, &self.tenant).ok()?;
-        record.buyer.filter(|_| item.record.mode != Mode::Paused)
+        if item.record.mode == Mode::Paused { None } else { record.buyer }
     }
 }
 
@@ -217,7 +235,9 @@ impl ChangeOrder {
 fn lasting(answer: &Answer) -> Option<Box<Refusal>> {
     use Refusal::{ItemPaused, LinesEnding, NotOwner};
     let Answer::Refused(why) = answer else { return None };
-    (!matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner)
-        && !answer.lacks_facts())
-    .then(|| why.clone().into())
+    let is_passing = matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner);
+    if is_passing || answer.lacks_facts() {
+        return None;
+    }
+    Some(Box::new(why.clone()))
 }

@@ -24,7 +24,10 @@ impl Handler for Collapse {
         if item.is_whole() {
             return ledger.item_unchanged(key);
         }
-        item.record.home.iter().try_for_each(|home| ledger.check_idle(home)).map(|()| key)
+        if let Some(home) = &item.record.home {
+            ledger.check_idle(home)?;
+        }
+        Ok(key)
     }
 
     fn apply(_: &Self, key: ItemRef, ledger: &mut Ledger) -> Answer {

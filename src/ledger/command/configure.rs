@@ -31,9 +31,8 @@ impl Handler for Configure {
 
     fn since(configure: &Self) -> SchemaVersion {
         // The released settings reach a copy even while its leader lags on shard 0.
-        Some(configure.definition.since())
-            .filter(|it| *it > SchemaVersion::SIXTH)
-            .unwrap_or_default()
+        let since = configure.definition.since();
+        if since > SchemaVersion::SIXTH { since } else { SchemaVersion::default() }
     }
 
     fn destination(_: &Self) -> Destination<'_> {
@@ -44,15 +43,16 @@ impl Handler for Configure {
         validate::item_name(configure.name.borrowed())?;
         validate::definition(&configure.definition)?;
         validate_layout(configure, ledger.context.settings.shards)?;
-        let ItemRef { home, item } = configure.item;
+        let key = configure.item;
         let name = configure.name.borrowed();
-        if ledger.homes().of(name) == ledger.context.shard || !ledger.may_have_numbered(name, home)
+        if ledger.homes().of(name) == ledger.context.shard
+            || !ledger.may_have_numbered(name, key.home)
         {
             return refuse(Refusal::NotOwner);
         }
-        let key = ItemRef { home, item };
         let Some(known) = ledger.items.get(&key) else {
-            let later = ledger.names.get(&configure.name).is_some_and(|bound| bound.item > item);
+            let later =
+                ledger.names.get(&configure.name).is_some_and(|bound| bound.item > key.item);
             return if later { answer_now(Answer::Copy(CopyState::Erased)) } else { Ok(()) };
         };
         let record = &known.record;
@@ -60,13 +60,13 @@ impl Handler for Configure {
         if record.retired || configure.revision <= record.revision {
             return answer_now(Answer::Copy(ledger.copy_state(key, known)));
         }
-        let only_grows = record.layout.iter().zip(&configure.layout).all(|(a, b)| a == b)
-            && record.layout.len() <= configure.layout.len()
-            && record.regions.iter().all(|was| {
-                let same = |is: &&RegionInfo| is.ordinal == was.ordinal;
-                configure.regions.iter().find(same).is_some_and(|is| *is.name == *was.name)
-            });
-        require(only_grows, "layout", "regions and buckets are only added")
+        let keeps_buckets = record.layout.len() <= configure.layout.len()
+            && record.layout.iter().zip(&configure.layout).all(|(old, new)| old == new);
+        let keeps_regions = record.regions.iter().all(|old| {
+            let new = configure.regions.iter().find(|new| new.ordinal == old.ordinal);
+            new.is_some_and(|new| *new.name == *old.name)
+        });
+        require(keeps_buckets && keeps_regions, "layout", "regions and buckets are only added")
     }
 
     fn apply(configure: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
@@ -82,7 +82,9 @@ impl Handler for Configure {
             item.record.revision = configure.revision;
             item.record.mode = configure.mode;
             // As on the home shard, resuming clears the flag once the invariant holds again.
-            item.record.invariant_broken &= !(configure.mode == Mode::Open && is_sound);
+            if configure.mode == Mode::Open && is_sound {
+                item.record.invariant_broken = false;
+            }
         }
         ledger.apply_layout(key, &configure.regions, configure.layout.clone());
         match ledger.items.get(&key) {

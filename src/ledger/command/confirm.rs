@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::holds::hold::buyer_limit::check_buyer;
-use crate::holds::hold::transitions::{HoldEffect, Transition};
+use crate::holds::hold::transitions::{HoldEffect, HoldRef, Transition};
 use crate::holds::key::hashes::optional_text;
 use crate::holds::record::{HoldOperation, RecordStatus};
 use crate::shop::seats::UnitIds;
@@ -51,9 +51,10 @@ impl Handler for Confirm {
 
     fn check(confirm: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let Confirm { hold, tenant, key, quantity, units, .. } = confirm;
-        let plan = |named| Self::plan(confirm, named, ledger);
-        let Some(ids) = units else { return plan(None) };
-        ledger.plan_named(&ledger.hold(hold, tenant)?, key, (ids, *quantity), |it| plan(Some(it)))
+        let Some(ids) = units else { return Self::plan(confirm, None, ledger) };
+        let hold = ledger.hold(hold, tenant)?;
+        let plan = |named| Self::plan(confirm, Some(named), ledger);
+        ledger.plan_named(&hold, key, (ids, *quantity), plan)
     }
 
     fn demand(plan: &Self::Plan) -> Demand {
@@ -61,12 +62,17 @@ impl Handler for Confirm {
     }
 
     fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        // An expired order must take the stock of its lines again too.
         if plan.grant.is_some() && ledger.head_at(plan.at).is_some() {
             return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
         }
         let note = confirm.reference.as_deref();
-        let sold = if plan.is_cart { ledger.sell_with_lines(&plan, note) } else { None };
-        sold.unwrap_or_else(|| ledger.transition(plan, note))
+        if plan.is_cart
+            && let Some(answer) = ledger.sell_with_lines(&plan, note)
+        {
+            return answer;
+        }
+        ledger.transition(plan, note)
     }
 }
 
@@ -95,51 +101,61 @@ impl Confirm {
             status = RecordStatus::Held;
         }
         let units = confirm.quantity.unwrap_or(record.quantity);
-        let sell_units = || hold.sell_units(units, named, ledger.context.now.0);
-        let (parts, grant) = match status {
+        match status {
+            RecordStatus::Held => {}
+            RecordStatus::Expired if confirm.reacquire => {}
             RecordStatus::Sold => {
                 if confirm.quantity.is_some_and(|quantity| quantity != record.confirmed) {
                     return infeasible("quantity", Obstacle::Confirmed(record.confirmed));
                 }
                 return ledger.leave_receipt(&hold, operation);
             }
-            RecordStatus::Released
+            RecordStatus::Expired
+            | RecordStatus::Released
             | RecordStatus::Returned
             | RecordStatus::Voided
             | RecordStatus::Waiting => return ledger.ended(&hold),
-            RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold),
-            RecordStatus::Expired | RecordStatus::Held if units > record.quantity => {
-                return infeasible("quantity", Obstacle::Held(record.quantity));
-            }
-            RecordStatus::Held => {
-                if hold.item.record.invariant_broken {
-                    return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
-                }
-                (sell_units()?, None)
-            }
-            RecordStatus::Expired => {
-                if let Some(order) = hold.order() {
-                    ledger.plan_late_lines(order)?;
-                }
-                ledger.check_on_sale(hold.item, hold.location.region)?;
-                if !planted(Fault::ReacquireSkipsWindow) {
-                    ledger.check_sale_window(hold.item)?;
-                }
-                check_buyer(hold.item, record.buyer)?;
-                if hold.item.is_dormant(hold.bucket.key) {
-                    return refuse(Refusal::InsufficientStock { available: 0 });
-                }
-                let rules = if ledger.follows(Rule::ReacquireUsesCurrentLimit) {
-                    *hold.item.rules
-                } else {
-                    record.rules
-                };
-                let parts = sell_units()?;
-                let bucket = hold.bucket;
-                let buyer = record.buyer;
-                (parts, Some(ledger.grant(hold.location, bucket, buyer, rules.limit, units)?))
-            }
-        };
+        }
+        if units > record.quantity {
+            return infeasible("quantity", Obstacle::Held(record.quantity));
+        }
+
+        let reacquires = status == RecordStatus::Expired;
+        if reacquires {
+            ledger.check_may_reacquire(&hold)?;
+        } else if hold.item.record.invariant_broken {
+            return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+        }
+        let parts = hold.sell_units(units, named, ledger.context.now.0)?;
+        let grant = if reacquires { Some(ledger.grant_again(&hold, units)?) } else { None };
         Ok(Transition { grant, parts, ..hold.change(operation, HoldEffect::Confirm { units }) })
+    }
+}
+
+impl Ledger {
+    /// Checks that the item, and those of an order's lines, may be sold to an expired hold.
+    fn check_may_reacquire(&self, hold: &HoldRef<'_>) -> Checked<()> {
+        if let Some(order) = hold.order() {
+            self.plan_late_lines(order)?;
+        }
+        self.check_on_sale(hold.item, hold.location.region)?;
+        if !planted(Fault::ReacquireSkipsWindow) {
+            self.check_sale_window(hold.item)?;
+        }
+        check_buyer(hold.item, hold.record.buyer)?;
+        if hold.item.is_dormant(hold.bucket.key) {
+            return refuse(Refusal::InsufficientStock { available: 0 });
+        }
+        Ok(())
+    }
+
+    /// Checks the buyer's limit and the stock for the units that an expired hold takes again.
+    fn grant_again(&self, hold: &HoldRef<'_>, units: u64) -> Checked<Demand> {
+        let limit = if self.follows(Rule::ReacquireUsesCurrentLimit) {
+            hold.item.rules.limit
+        } else {
+            hold.record.rules.limit
+        };
+        self.grant(hold.location, hold.bucket, hold.record.buyer, limit, units)
     }
 }

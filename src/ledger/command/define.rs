@@ -92,7 +92,11 @@ impl Define {
     /// request that has created the item stays valid.
     fn has_regions_of(&self, item: &StoredItem, home: &HomeRecord) -> bool {
         let mut regions = self.regions.clone();
-        regions.values_mut().filter(|_| item.is_collapsed()).for_each(|plan| plan.floor = 0);
+        if item.is_collapsed() {
+            for plan in regions.values_mut() {
+                plan.floor = 0;
+            }
+        }
         regions.is_empty() || regions == home.plans.to_tree()
     }
 }

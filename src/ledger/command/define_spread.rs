@@ -34,13 +34,13 @@ impl Handler for DefineSpread {
         let regions = &spread.define.regions;
         ledger.check_definition(&spread.define, |total| {
             let default = regions.get_key_value(DEFAULT_REGION).or(regions.first_key_value());
-            let Some(default) = default else {
+            let Some((default_name, default_plan)) = default else {
                 return invalid("regions", "are needed, with the shards of their buckets");
             };
             let quotas = check_quotas(regions)?;
             require(quotas == total, "regions", "the quotas must sum to the total")?;
-            let others = regions.iter().filter(|other| other.0 != default.0);
-            let added: Vec<NewRegion> = std::iter::once(default)
+            let others = regions.iter().filter(|(name, _)| *name != default_name);
+            let added: Vec<NewRegion> = std::iter::once((default_name, default_plan))
                 .chain(others)
                 .map(|(name, plan)| ledger.new_region(name, plan, &spread.shards))
                 .collect::<Checked<_>>()?;

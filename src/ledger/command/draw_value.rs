@@ -30,8 +30,7 @@ impl Handler for DrawValue {
     fn check(set: &Self, ledger: &Ledger) -> Checked<ItemRef> {
         let rule = "must be 1-256 bytes of printable ASCII without a space at either end";
         require(set.value.is_ascii() && is_draw_text(&set.value), "value", rule)?;
-        let (ItemRef { home, item }, _) = ledger.item_at_home(&set.name)?;
-        let item = ItemRef { home, item };
+        let (item, _) = ledger.item_at_home(&set.name)?;
         let reply = match ledger.draw_of(item).map(|draw| draw.value()) {
             Some(None) => return Ok(item),
             Some(Some(value)) if value == set.value => DrawReply::Drawn,

@@ -59,10 +59,12 @@ impl Ledger {
         let mut hour = 0;
         self.revise_at(at, None, |record| {
             hour = record.placed_at / HOUR_MS;
-            match (is_sold, expires) {
-                (true, _) => record.sell_all(),
-                (false, true) => record.status = RecordStatus::Expired,
-                (false, false) => record.status = RecordStatus::Released,
+            if is_sold {
+                record.sell_all();
+            } else if expires {
+                record.status = RecordStatus::Expired;
+            } else {
+                record.status = RecordStatus::Released;
             }
         });
         self.schedule_after_cart((location.bucket, hour), true);

@@ -32,7 +32,10 @@ impl Handler for EndReferred {
 
     fn check(end: &Self, ledger: &Ledger) -> Checked<KeyLocation> {
         let (location, ..) = end.void.locate(ledger, &[end.referral])?;
-        location.sequence.map(|_| end.plain().check(ledger)).transpose().map(|_| location)
+        if location.sequence.is_some() {
+            end.plain().check(ledger)?;
+        }
+        Ok(location)
     }
 
     fn apply(end: &Self, location: KeyLocation, ledger: &mut Ledger) -> Answer {
@@ -40,7 +43,9 @@ impl Handler for EndReferred {
             return end.plain().execute(ledger);
         }
         let answer = Void::apply(&end.void, location, ledger);
-        if let Some(at) = end.void.unkept(ledger).filter(|_| end.verdict != KeyVerdict::Void) {
+        if end.verdict != KeyVerdict::Void
+            && let Some(at) = end.void.unkept(ledger)
+        {
             ledger.keep_verdict(at);
         }
         answer

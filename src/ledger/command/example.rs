@@ -18,7 +18,8 @@ impl Handler for SetLabel {
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<ItemRef> {
         validate::reference("label", Some(&set.label))?;
-        Ok(ledger.item_at_home(&set.name)?.0)
+        let (key, _) = ledger.item_at_home(&set.name)?;
+        Ok(key)
     }
 
     fn apply(set: &Self, key: ItemRef, ledger: &mut Ledger) -> Answer {

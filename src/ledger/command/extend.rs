@@ -32,8 +32,9 @@ impl Handler for Extend {
     fn check(extend: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let (hold, transition) = ledger.check_own_extension(extend)?;
         if ledger.follows(Rule::ExtensionChecksLines) {
-            let mut items = ledger.items_of_local_lines(&hold.record);
-            items.try_for_each(|item| ledger.check_not_paused(item))?;
+            for item in ledger.items_of_local_lines(&hold.record) {
+                ledger.check_not_paused(item)?;
+            }
         }
         Ok(transition)
     }

@@ -71,7 +71,9 @@ impl Handler<Box<FinalAdjust>> for FinalAdjust {
             return answer;
         }
         let stored = StoredRefusal::of(why.clone());
-        names.iter().for_each(|name| ledger.remember_refusal(*name, key, &stored));
+        for name in &names {
+            ledger.remember_refusal(*name, key, &stored);
+        }
         Answer::Refused(stored.among(names.into_iter()))
     }
 }

@@ -15,8 +15,11 @@ pub(crate) trait KeyEnd: Handler + Sized {
     fn unkept(&self, ledger: &Ledger) -> Option<RecordAddress> {
         let hold = self.record(ledger)?;
         let has_ended = matches!(hold.record.status, RecordStatus::Released | RecordStatus::Voided);
-        (has_ended && !hold.bucket.keeps_every_key() && !hold.record.parts.has::<KeptUntil>())
-            .then(|| hold.address())
+        if !has_ended {
+            return None;
+        }
+        let is_kept = hold.bucket.keeps_every_key() || hold.record.parts.has::<KeptUntil>();
+        if is_kept { None } else { Some(hold.address()) }
     }
 }
 

@@ -14,9 +14,18 @@ pub struct Gathered {
     pub has_all: bool,
 }
 
+pub(crate) enum GatheredPlan {
+    /// The cart gets new parts and its longest life.
+    Complete {
+        at: RecordAddress,
+        parts: OwnedParts,
+        life_ms: u64,
+    },
+    GiveUp(RecordAddress),
+}
+
 impl Handler for Gathered {
-    /// The cart, and for a complete one its new parts and its longest life in ms.
-    type Plan = (RecordAddress, Option<(OwnedParts, u64)>);
+    type Plan = GatheredPlan;
 
     fn destination(gathered: &Self) -> Destination<'_> {
         Destination::of_hold(&gathered.cart, &gathered.tenant)
@@ -30,17 +39,24 @@ impl Handler for Gathered {
         let Some(mut cart) = hold.record.parts.get().filter(is_open) else {
             return ledger.already_done(&hold);
         };
+        if !gathered.has_all {
+            return Ok(GatheredPlan::GiveUp(hold.address()));
+        }
         cart.is_gathered = true;
         let mut parts = hold.record.parts.with(&cart);
         if let Some(order) = hold.order() {
             order.mark_unshippable(ledger, &mut parts);
         }
-        Ok((hold.address(), gathered.has_all.then_some((parts, cart.terms.life_ms))))
+        Ok(GatheredPlan::Complete { at: hold.address(), parts, life_ms: cart.terms.life_ms })
     }
 
-    fn apply(_: &Self, (at, complete): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let Some((parts, life_ms)) = complete else { return ledger.give_up_gathering(at) };
-        ledger.complete_cart(at, &parts, life_ms)
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match plan {
+            GatheredPlan::Complete { at, parts, life_ms } => {
+                ledger.complete_cart(at, &parts, life_ms)
+            }
+            GatheredPlan::GiveUp(at) => ledger.give_up_gathering(at),
+        }
     }
 }
 

@@ -19,10 +19,12 @@ pub(crate) const MOVES_INDEXED: &str = "\0move/";
 impl AdjustmentRecord {
     /// Returns the receipt's key in the item's in-memory index.
     pub(crate) fn index_key(&self) -> String {
-        match self.transfer().and(self.key.strip_prefix(MOVES)) {
-            Some(key) => [MOVES_INDEXED, key].concat(),
-            None => self.key.clone(),
+        if self.transfer().is_some()
+            && let Some(key) = self.key.strip_prefix(MOVES)
+        {
+            return [MOVES_INDEXED, key].concat();
         }
+        self.key.clone()
     }
 
     fn transfer(&self) -> Option<&SendStock> {

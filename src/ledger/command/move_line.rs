@@ -31,13 +31,18 @@ impl Handler for MoveLine {
             site.bucket.bucket = BucketId(0);
         };
         if let Some(BundleLine::Bundle(mut sites)) = record.parts.get() {
-            let own = sites.iter_mut().filter(|part| usize::from(part.line) == *line);
-            own.for_each(|part| bring_home(&mut part.site));
+            for part in sites.iter_mut() {
+                if usize::from(part.line) == *line {
+                    bring_home(&mut part.site);
+                }
+            }
             parts.set(&BundleLine::Bundle(sites));
         } else if let Some(mut cart) = record.parts.get::<CartPart>()
             && record.is_gathering(ledger.now().0)
         {
-            cart.terms.sites.get_mut(*line).into_iter().for_each(bring_home);
+            if let Some(site) = cart.terms.sites.get_mut(*line) {
+                bring_home(site);
+            }
             parts.set(&cart);
         }
         if parts.borrowed() == record.parts {

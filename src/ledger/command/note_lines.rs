@@ -44,7 +44,9 @@ impl Handler for NoteLines {
         let mut lines = order.distant();
         match *note {
             LineNote::Delivered { round, done, missed } if round == lines.round => {
-                (lines.is_owed, lines.done, lines.missed) = (false, lines.done.union(done), missed);
+                lines.is_owed = false;
+                lines.done = lines.done.union(done);
+                lines.missed = missed;
             }
             LineNote::Done(done) => lines.done = lines.done.union(done),
             LineNote::Wants { line, totals }

@@ -35,8 +35,8 @@ impl Handler for RecordRefund {
             let has_lapsed = hold.record.status == Released && hold.record.has_recovery_note();
             if has_lapsed || matches!(hold.record.status, Held | Waiting | Expired) {
                 return Ok(Some(hold.address()));
-            } else if ledger.follows(Rule::UnsoldOrderKeepsVerdict) && void.unkept(ledger).is_some()
-            {
+            }
+            if ledger.follows(Rule::UnsoldOrderKeepsVerdict) && void.unkept(ledger).is_some() {
                 return Ok(None);
             }
         }
@@ -61,14 +61,11 @@ impl Handler for RecordRefund {
 }
 
 impl Ledger {
-    fn release_refunded(
-        &mut self,
-        at @ RecordAddress { bucket: key, slot, sequence }: RecordAddress,
-    ) -> Answer {
-        // Versions 1 to 3 store no notes.
+    fn release_refunded(&mut self, at: RecordAddress) -> Answer {
+        let RecordAddress { slot, sequence, .. } = at;
         let note = self.follows(Rule::NotesAreStored).then_some(REFUND_NOTE);
         let Ledger { buckets, context, .. } = self;
-        if let Some(bucket) = buckets.get_mut(&key) {
+        if let Some(bucket) = buckets.get_mut(&at.bucket) {
             if bucket.record(slot, sequence).is_some_and(|it| it.is_due(context.now.0)) {
                 bucket.sweep(slot, sequence, context);
             }

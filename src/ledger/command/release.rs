@@ -52,6 +52,7 @@ impl Handler for Release {
     fn apply(release: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         let at = plan.at;
         let is_new = !plan.replayed;
+        // A release by a recovery is no verdict of the shop, so a paid sale may still follow it.
         if release.reason.as_deref() != Some(RECOVERY_NOTE) {
             ledger.forbid_substitute(at);
         }

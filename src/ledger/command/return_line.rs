@@ -39,6 +39,18 @@ const PARCELS: [ReturnOptions; 2] = [
     ReturnOptions { write_off: false, lines: false, after_shipment: true },
 ];
 
+/// The shipped units that a line gives back, and its new parts.
+struct ParcelReturn {
+    units: u64,
+    parts: Option<OwnedParts>,
+}
+
+/// The unshipped units that a line gives back, and its new parts.
+struct UnshippedReturn {
+    totals: ReturnTotals,
+    parts: Option<OwnedParts>,
+}
+
 impl Handler for ReturnLine {
     /// `None` if the line is absent. As for [`EndLine`], only an entry may conclude that.
     type Plan = Option<RecordAddress>;
@@ -65,14 +77,7 @@ impl Handler for ReturnLine {
         let is_valid = is_line_key(&line.key) && validate::is_wide_name(&line.buyer);
         require(is_valid, "line", "is malformed")?;
         let Some(hold) = ledger.line_hold(line) else { return Ok(None) };
-        let seen = hold.record.seen_totals();
-        let is_done = hold.record.status != RecordStatus::Held
-            && returned.of_order.is_none_or(|totals| totals.max(seen) == seen)
-            && returned.reopened(&hold, ledger).is_none()
-            && returned.shipment_of(&hold, ledger).is_none()
-            && returned.change_of(&hold, ledger).is_none()
-            && PARCELS.iter().all(|options| returned.parcel_of(&hold, *options, ledger).is_none());
-        if is_done {
+        if returned.is_done(&hold, ledger) {
             return answer_now(ledger.answer_line(line));
         }
         Ok(Some(hold.address()))
@@ -86,30 +91,35 @@ impl Handler for ReturnLine {
         if let Some(totals) = returned.of_order {
             ledger.follow_order(at, totals);
         }
-        if let Some(plan) = ledger.line_hold(line).and_then(|it| returned.shipment_of(&it, ledger))
+        // Each step changes the record, so the next one reads it again.
+        if let Some(hold) = ledger.line_hold(line)
+            && let Some(plan) = returned.shipment_of(&hold, ledger)
         {
             ledger.record_shipment(plan);
         }
-        let change = ledger.line_hold(line).and_then(|hold| returned.change_of(&hold, ledger));
-        if let Some((units, parts)) = change {
-            for (units, write_off) in units.by_write_off() {
+        if let Some(hold) = ledger.line_hold(line)
+            && let Some(UnshippedReturn { totals, parts }) = returned.change_of(&hold, ledger)
+        {
+            for (units, write_off) in totals.by_write_off() {
                 let options = ReturnOptions { write_off, ..ReturnOptions::default() };
                 ledger.return_at(at, units, options, parts.as_ref());
             }
-            if units.units() == 0 {
+            if totals.units() == 0 {
                 ledger.set_parts(at, parts.as_ref());
                 ledger.schedule_forgetting(at.bucket);
             }
         }
         for options in PARCELS {
-            let hold = ledger.line_hold(line);
-            if let Some((units, parts)) =
-                hold.and_then(|it| returned.parcel_of(&it, options, ledger))
+            if let Some(hold) = ledger.line_hold(line)
+                && let Some(ParcelReturn { units, parts }) =
+                    returned.parcel_of(&hold, options, ledger)
             {
                 ledger.return_at(at, units, options, parts.as_ref());
             }
         }
-        if let Some(parts) = ledger.line_hold(line).and_then(|it| returned.reopened(&it, ledger)) {
+        if let Some(hold) = ledger.line_hold(line)
+            && let Some(parts) = returned.reopened(&hold, ledger)
+        {
             ledger.set_parts(at, Some(&parts));
             ledger.schedule_forgetting(at.bucket);
         }
@@ -120,8 +130,28 @@ impl Handler for ReturnLine {
 impl ReturnLine {
     /// Returns a command that takes nothing.
     pub(crate) fn of(line: LineRef) -> ReturnLine {
-        let (totals, parcels, bundle_never_ships, of_order) = Default::default();
-        ReturnLine { line, totals, parcels, bundle_never_ships, of_order }
+        ReturnLine {
+            line,
+            totals: ReturnTotals::default(),
+            parcels: PartParcels::default(),
+            bundle_never_ships: false,
+            of_order: None,
+        }
+    }
+
+    /// Returns whether no step of `apply` would change the line.
+    fn is_done(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> bool {
+        if hold.record.status == RecordStatus::Held {
+            return false;
+        }
+        let seen = hold.record.seen_totals();
+        if self.of_order.is_some_and(|totals| totals.max(seen) != seen) {
+            return false;
+        }
+        self.reopened(hold, ledger).is_none()
+            && self.shipment_of(hold, ledger).is_none()
+            && self.change_of(hold, ledger).is_none()
+            && PARCELS.iter().all(|options| self.parcel_of(hold, *options, ledger).is_none())
     }
 
     /// Returns the units that this command would take back from its line.
@@ -131,11 +161,14 @@ impl ReturnLine {
             HoldEffect::Confirm { units: line.record.quantity }.on(&mut line.record);
         }
         let shipment = self.shipment_of(&line, ledger);
-        line.record.parts = shipment.as_ref().map_or(line.record.parts, |it| it.1.borrowed());
-        let [written_off, restocked] =
-            PARCELS.map(|options| self.parcel_of(&line, options, ledger).map_or(0, |it| it.0));
+        if let Some(shipment) = &shipment {
+            line.record.parts = shipment.parts.borrowed();
+        }
+        let [written_off, restocked] = PARCELS
+            .map(|options| self.parcel_of(&line, options, ledger).map_or(0, |parcel| parcel.units));
         let restocked = restocked.min(ledger.in_parcels(&line).saturating_sub(written_off));
-        let unshipped = self.change_of(&line, ledger).map(|it| it.0).unwrap_or_default();
+        let unshipped =
+            self.change_of(&line, ledger).map(|change| change.totals).unwrap_or_default();
         unshipped.with(ReturnTotals { restocked, written_off }, u64::saturating_add)
     }
 
@@ -149,11 +182,16 @@ impl ReturnLine {
     /// Returns the parts with which a distant bundle asks its lines again. Its order's parcel has
     /// brought back the units that they had kept.
     fn reopened(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<OwnedParts> {
-        let is_distant =
-            hold.item.record.home.is_none() && ledger.follows(Rule::ParcelTakesBackPartsOfBundle);
-        let debt: ReturnDebt = hold.record.parts.get().filter(|_| is_distant)?;
-        (self.parcels.came_back.units() > 0 && debt.is_delivered && !debt.stayed_sold.is_empty())
-            .then(|| hold.record.parts.with(&ReturnDebt { is_delivered: false, ..debt }))
+        let is_distant = hold.item.record.home.is_none();
+        if !is_distant || !ledger.follows(Rule::ParcelTakesBackPartsOfBundle) {
+            return None;
+        }
+        let debt: ReturnDebt = hold.record.parts.get()?;
+        let has_kept_units = debt.is_delivered && !debt.stayed_sold.is_empty();
+        if !has_kept_units || self.parcels.came_back.units() == 0 {
+            return None;
+        }
+        Some(hold.record.parts.with(&ReturnDebt { is_delivered: false, ..debt }))
     }
 
     /// Plans the shipment that a part has not heard of.
@@ -169,25 +207,28 @@ impl ReturnLine {
         hold: &HoldRef<'_>,
         options: ReturnOptions,
         ledger: &Ledger,
-    ) -> Option<(u64, Option<OwnedParts>)> {
+    ) -> Option<ParcelReturn> {
         let due = self
             .share_of(hold, self.parcels.came_back)
             .with(hold.record.parcel_totals(), u64::saturating_sub);
         let due = if options.write_off { due.written_off } else { due.restocked };
-        let units = Some(due.min(ledger.in_parcels(hold))).filter(|units| *units > 0)?;
+        let units = due.min(ledger.in_parcels(hold));
+        if units == 0 {
+            return None;
+        }
         ledger.check_returnable(hold, units, options).ok()?;
         let seats = hold.return_units(units, None).ok()?;
         let totals = ReturnTotals::of(units, options.write_off);
-        Some((units, ledger.parts_after_return(hold, seats, totals, options)))
+        let parts = ledger.parts_after_return(hold, seats, totals, options);
+        Some(ParcelReturn { units, parts })
     }
 
     /// Returns the unshipped units that a line gives back and its new parts, if either changes.
-    fn change_of(
-        &self,
-        hold: &HoldRef<'_>,
-        ledger: &Ledger,
-    ) -> Option<(ReturnTotals, Option<OwnedParts>)> {
-        let record = Some(hold.record).filter(|record| record.status == RecordStatus::Sold)?;
+    fn change_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<UnshippedReturn> {
+        let record = hold.record;
+        if record.status != RecordStatus::Sold {
+            return None;
+        }
         let (seen, is_part) = match record.parts.get() {
             Some(BundleLine::Part(seen)) => (seen, true),
             Some(BundleLine::Bundle(_)) | None => (ReturnTotals::default(), false),
@@ -203,23 +244,28 @@ impl ReturnLine {
             written_off: if ledger.check_write_off(hold.item).is_ok() { damaged } else { 0 },
         };
         let parts = if is_part {
-            let totals = Some(seen.with(self.totals, u64::max)).filter(|_| due.units() > 0)?;
+            if due.units() == 0 {
+                return None;
+            }
+            let totals = seen.with(self.totals, u64::max);
             Some(record.parts.with(&BundleLine::Part(totals)))
         } else {
-            hold.return_units(units.units(), None).ok().filter(|_| units.units() > 0)?
+            if units.units() == 0 {
+                return None;
+            }
+            hold.return_units(units.units(), None).ok()?
         };
-        Some((units, ledger.parts_after_return(hold, parts, units, ReturnOptions::default())))
+        let parts = ledger.parts_after_return(hold, parts, units, ReturnOptions::default());
+        Some(UnshippedReturn { totals: units, parts })
     }
 }
 
 impl Ledger {
     pub(crate) fn line_hold(&self, line: &LineRef) -> Option<HoldRef<'_>> {
         let location = self.locate_line(line)?;
-        HoldRef::at((
-            location,
-            self.items.get(&location.item)?,
-            self.buckets.get(&location.bucket)?,
-        ))
+        let item = self.items.get(&location.item)?;
+        let bucket = self.buckets.get(&location.bucket)?;
+        HoldRef::at((location, item, bucket))
     }
 
     /// Returns sold units without leaving a receipt.

@@ -83,9 +83,9 @@ impl Handler for Return {
         let rule = "cannot be combined with `after_shipment`: return each line that is in the \
                     parcel, in one batch. A bundle's parts come back without `lines`";
         require(!(options.lines && options.after_shipment), "lines", rule)?;
-        let plan = |named| returned.plan(named, ledger);
-        let Some(ids) = units else { return plan(None) };
-        ledger.plan_named(&ledger.hold(hold, tenant)?, key, (ids, *quantity), |it| plan(Some(it)))
+        let Some(ids) = units else { return returned.plan(None, ledger) };
+        let hold = ledger.hold(hold, tenant)?;
+        ledger.plan_named(&hold, key, (ids, *quantity), |named| returned.plan(Some(named), ledger))
     }
 
     fn apply(returned: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
@@ -126,19 +126,22 @@ impl Return {
         require(!is_orphan || units == all, "quantity", rule)?;
         // The retry of a return without a receipt must find nothing to take. Units never become
         // unshipped again, but the next parcel may have left.
-        let is_last = units == if options.after_shipment { record.sold } else { all };
-        let check_room = |mut record: HoldRecord<'_>| {
-            record.make_room();
-            let has_room = is_last || record.receipts_used() < OPERATIONS_MAX;
-            require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")
-        };
-        check_room(record)?;
+        let units_left = if options.after_shipment { record.sold } else { all };
+        let is_last = units == units_left;
+        check_room_for_receipt(record, is_last)?;
         let seats = hold.return_units(units, named)?;
         let totals = ReturnTotals::of(units, options.write_off);
         let parts = ledger.parts_after_return(&hold, seats, totals, options);
         if let Some(parts) = &parts {
-            check_room(HoldRecord { parts: parts.borrowed(), ..record })?;
+            check_room_for_receipt(HoldRecord { parts: parts.borrowed(), ..record }, is_last)?;
         }
         Ok(Transition { parts, ..hold.change(operation, HoldEffect::Return { units }) })
     }
+}
+
+/// Refuses a return whose receipt would not fit into the record. The last return needs none.
+fn check_room_for_receipt(mut record: HoldRecord<'_>, is_last: bool) -> Checked<()> {
+    record.make_room();
+    let has_room = is_last || record.receipts_used() < OPERATIONS_MAX;
+    require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")
 }

@@ -47,8 +47,10 @@ impl Handler for SetLayout {
         check_revision(set.if_revision, item.record.revision)?;
         ledger.check_idle(home)?;
         ledger.check_counted(key)?;
-        let breach = SetLayout::breach_of_collapse(&set.regions, |it| home.plans.contains_key(it));
-        if let Some(rule) = breach.filter(|_| item.is_collapsed()) {
+        let exists = |name: &String| home.plans.contains_key(name);
+        if item.is_collapsed()
+            && let Some(rule) = SetLayout::breach_of_collapse(&set.regions, exists)
+        {
             return invalid("regions", rule);
         }
         let quotas = check_quotas(&set.regions)?;
@@ -72,13 +74,14 @@ impl Handler for SetLayout {
         let added: Vec<NewRegion> = new
             .map(|(name, plan)| ledger.new_region(name, plan, &set.shards))
             .collect::<Checked<_>>()?;
-        if !added.is_empty() && ledger.waiting_for(set.name.borrowed()).is_some() {
-            return invalid("regions", "cannot be added to an item with a waiting list");
-        }
-        if !added.is_empty() && ledger.tracked(key).is_some() {
-            return invalid("regions", "cannot be added to an item with `on_hand` or `allowance`");
-        }
         if !added.is_empty() {
+            if ledger.waiting_for(set.name.borrowed()).is_some() {
+                return invalid("regions", "cannot be added to an item with a waiting list");
+            }
+            if ledger.tracked(key).is_some() {
+                let rule = "cannot be added to an item with `on_hand` or `allowance`";
+                return invalid("regions", rule);
+            }
             ledger.check_not_linked(key, "regions")?;
             ledger.check_no_deficit(key, "regions")?;
         }
@@ -129,10 +132,12 @@ impl Ledger {
         plan: &RegionPlan,
     ) -> Checked<()> {
         let now = self.context.now.0;
-        let here = self.buckets_of(key).filter(|bucket| bucket.region == region);
-        let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
-            (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold()))
-        });
+        let mut held = 0_u64;
+        let mut sold = 0_u64;
+        for bucket in self.buckets_of(key).filter(|bucket| bucket.region == region) {
+            held = held.saturating_add(bucket.live(now));
+            sold = sold.saturating_add(bucket.stock.sold());
+        }
         let needed = held.saturating_add(sold);
         if was.may_set_quota(plan.quota, needed) {
             return Ok(());

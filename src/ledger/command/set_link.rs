@@ -53,7 +53,7 @@ impl Handler for SetLink {
                 return known.map_or(Ok((key, None)), |_| answer_now(ledger.answer_links(key)));
             }
         };
-        Ok((key, Some(ledger.check_total_change((key, item), home, change)?)))
+        Ok((key, Some(ledger.check_total_change(key, item, home, change)?)))
     }
 
     fn demand((_, change): &Self::Plan) -> Demand {

@@ -86,7 +86,9 @@ impl Handler for SetSection {
             item.record.revision = record.revision;
             if let Some(home) = &mut item.record.home {
                 home.total = home.total.saturating_add(added);
-                home.plans.values_mut().for_each(|plan| plan.shift_quota(added, 0));
+                for plan in home.plans.values_mut() {
+                    plan.shift_quota(added, 0);
+                }
             }
         }
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(item)) {

@@ -11,7 +11,7 @@ use crate::holds::record::parts::OwnedParts;
 use crate::shop::cart::line_number;
 use crate::shop::order::Carried;
 use crate::shop::order::distant::LineTotals;
-use crate::shop::order::typed::HoldKind;
+use crate::shop::order::typed::{HoldKind, OrderRef};
 use crate::shop::shelf::shipments::Shipped;
 
 /// Raises the number of a hold's shipped units.
@@ -34,7 +34,11 @@ pub struct Ship {
 }
 
 /// A record and its new parts.
-pub(crate) type ShipPlan = (RecordAddress, OwnedParts);
+#[derive(Debug)]
+pub(crate) struct ShipPlan {
+    pub(crate) at: RecordAddress,
+    pub(crate) parts: OwnedParts,
+}
 
 impl Handler for Ship {
     /// `None` for an order that ships with its lines.
@@ -57,15 +61,8 @@ impl Handler for Ship {
         let lacks_count = ship.unit_count.is_some() && ship.line_count.is_none();
         require(!lacks_count, "line_count", "is required beside `unit_count`")?;
         let hold = ledger.hold(&ship.hold, &ship.tenant)?;
-        let record = hold.record;
-        let is_alone = ship.carried.as_deref() == Some(&Carried::Nothing);
         match hold.kind() {
-            HoldKind::Order(order)
-                if ship.shipped.is_none()
-                    && (ledger.follows(Rule::DistantLinesActAtOnce)
-                        || order.acts_at_once(ledger))
-                    && !(is_alone && order.has_distant_lines(ledger)) =>
-            {
+            HoldKind::Order(order) if ship.includes_lines(order, ledger) => {
                 if !order.settles_first(ledger) {
                     ledger.plan_order_shipment(order, ship)?;
                 }
@@ -79,31 +76,7 @@ impl Handler for Ship {
                 require(ship.line_count.is_none(), "line_count", "can only be used for an order")?;
             }
         }
-        // The report of a parcel may be repeated after that parcel has come back.
-        if record.status != RecordStatus::Sold && record.came_back() == 0 {
-            return ledger.ended(&ledger.sale_instead_of(&hold)?.unwrap_or(hold));
-        }
-        let rule =
-            "must be left out for an order: to ship a part, send it for the lines, in a batch";
-        require(hold.order().is_none() || ship.shipped.is_none(), "shipped", rule)?;
-        if ship.unit_count.is_some() {
-            return validate::refuse(Refusal::NotCompared { hold: ledger.view_of(&hold) });
-        }
-        let all = record.shippable();
-        let shipped = ship.shipped.unwrap_or(all);
-        if shipped > all {
-            return infeasible("shipped", Obstacle::Sold(all));
-        }
-        if shipped == record.shipped() || (shipped < record.shipped() && !planted(Fault::ShipFalls))
-        {
-            return ledger.already_done(&hold);
-        }
-        let is_whole = hold.bucket.hall.is_none() || shipped == all;
-        require(is_whole, "shipped", "must be all sold units: named units ship together")?;
-        if let Some(note) = ledger.note_of_shipment(&hold, shipped).filter(|_| !is_alone) {
-            return refuse(Refusal::OrderDecides(Box::new(note)));
-        }
-        Ok(Some(ledger.plan_shipment(&hold, shipped)))
+        ship.plan_for_hold(hold, ledger).map(Some)
     }
 
     fn apply(ship: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
@@ -115,13 +88,67 @@ impl Handler for Ship {
     }
 }
 
+impl Ship {
+    /// Returns whether the hold ships without regard to its order or lines on other shards.
+    fn is_alone(&self) -> bool {
+        self.carried.as_deref() == Some(&Carried::Nothing)
+    }
+
+    /// Returns whether the command ships an order together with its lines.
+    fn includes_lines(&self, order: OrderRef<'_>, ledger: &Ledger) -> bool {
+        if self.shipped.is_some() {
+            return false;
+        }
+        if !ledger.follows(Rule::DistantLinesActAtOnce) && !order.acts_at_once(ledger) {
+            return false;
+        }
+        !(self.is_alone() && order.has_distant_lines(ledger))
+    }
+
+    /// Plans a shipment that changes only the hold's own record.
+    fn plan_for_hold(&self, hold: HoldRef<'_>, ledger: &Ledger) -> Checked<ShipPlan> {
+        let record = hold.record;
+        // The report of a parcel may be repeated after that parcel has come back.
+        if record.status != RecordStatus::Sold && record.came_back() == 0 {
+            return ledger.ended(&ledger.sale_instead_of(&hold)?.unwrap_or(hold));
+        }
+        let rule =
+            "must be left out for an order: to ship a part, send it for the lines, in a batch";
+        require(hold.order().is_none() || self.shipped.is_none(), "shipped", rule)?;
+        if self.unit_count.is_some() {
+            return refuse(Refusal::NotCompared { hold: ledger.view_of(&hold) });
+        }
+        let all = record.shippable();
+        let shipped = self.shipped.unwrap_or(all);
+        if shipped > all {
+            return infeasible("shipped", Obstacle::Sold(all));
+        }
+        if shipped == record.shipped() || (shipped < record.shipped() && !planted(Fault::ShipFalls))
+        {
+            return ledger.already_done(&hold);
+        }
+        let is_whole = hold.bucket.hall.is_none() || shipped == all;
+        require(is_whole, "shipped", "must be all sold units: named units ship together")?;
+        if !self.is_alone()
+            && let Some(note) = ledger.note_of_shipment(&hold, shipped)
+        {
+            return refuse(Refusal::OrderDecides(Box::new(note)));
+        }
+        Ok(ledger.plan_shipment(&hold, shipped))
+    }
+}
+
 impl Ledger {
     /// Returns the note for a line's order, if a change on another shard could cancel the units.
     fn note_of_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> Option<NoteLines> {
         let HoldKind::Line(order) = hold.kind() else { return None };
         let is_distant = hold.item.record.home.is_none() && order.bucket == BucketId(0);
-        (is_distant && self.keeps_tenants_whole() && self.follows(Rule::DistantShipmentTellsOrder))
-            .then_some(())?;
+        if !is_distant || !self.keeps_tenants_whole() {
+            return None;
+        }
+        if !self.follows(Rule::DistantShipmentTellsOrder) {
+            return None;
+        }
         let totals = LineTotals { shipped, ..hold.record.seen_totals() };
         let note = LineNote::Wants { line: line_number(hold.record.key)?.into(), totals };
         Some(NoteLines { order, tenant: hold.item.record.name.tenant.clone(), note })
@@ -132,10 +159,11 @@ impl Ledger {
         if let Some(until) = self.kept_for_retry(hold) {
             parts.set(&until);
         }
-        (hold.address(), parts)
+        ShipPlan { at: hold.address(), parts }
     }
 
-    pub(crate) fn record_shipment(&mut self, (at, parts): ShipPlan) -> Answer {
+    pub(crate) fn record_shipment(&mut self, plan: ShipPlan) -> Answer {
+        let ShipPlan { at, parts } = plan;
         let answer = self.change_at(at, Some(&parts), |_| {});
         self.schedule_forgetting(at.bucket);
         answer

@@ -18,6 +18,7 @@ pub struct Void {
 }
 
 impl Handler for Void {
+    /// An unused key, which is voided, or the key of a hold that is released.
     type Plan = KeyLocation;
 
     fn destination(void: &Self) -> Destination<'_> {
@@ -35,29 +36,25 @@ impl Handler for Void {
             return Ok(location);
         }
         let hold = HoldRef { location, sequence, item, bucket, record };
-        let sale = ledger.sale_instead_of(&hold)?;
-        if sale.is_none()
-            && record.status == RecordStatus::Released
-            && ledger.outlasts_its_end(&record)
-        {
+        if let Some(sale) = ledger.sale_instead_of(&hold)? {
+            return ledger.already_done(&sale);
+        }
+        if record.status == RecordStatus::Released && ledger.outlasts_its_end(&record) {
             return Ok(location);
         }
-        ledger.already_done(&sale.unwrap_or(hold))
+        ledger.already_done(&hold)
     }
 
     fn apply(void: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
         if planted(Fault::VoidForgets) {
             return Answer::Voided { replayed: false };
         }
-        match location.sequence {
-            Some(cart) => {
-                let at =
-                    RecordAddress { bucket: location.bucket, slot: location.slot, sequence: cart };
-                ledger.forbid_substitute(at);
-                ledger.release_at(at)
-            }
-            None => ledger.void_key(location, void.scope.buyer.as_deref(), &void.scope.key),
-        }
+        let Some(sequence) = location.sequence else {
+            return ledger.void_key(location, void.scope.buyer.as_deref(), &void.scope.key);
+        };
+        let at = RecordAddress { bucket: location.bucket, slot: location.slot, sequence };
+        ledger.forbid_substitute(at);
+        ledger.release_at(at)
     }
 }
 
@@ -69,15 +66,13 @@ impl Void {
     ) -> Checked<(KeyLocation, &'a StoredItem, &'a Bucket)> {
         let scope = self.scope.borrowed();
         validate::scope(&self.scope)?;
-        ledger.admit_key(
-            ledger.locate(ledger.hashes(scope.buyer, scope.key), scope)?,
-            scope,
-            referrals,
-        )
+        let found = ledger.locate(ledger.hashes(scope.buyer, scope.key), scope)?;
+        ledger.admit_key(found, scope, referrals)
     }
 }
 
 impl Ledger {
+    /// Stores a record without units under an unused key.
     pub(super) fn void_key(
         &mut self,
         location: KeyLocation,
@@ -85,14 +80,17 @@ impl Ledger {
         key: &str,
     ) -> Answer {
         let Ledger { buckets, items, context, .. } = self;
-        let (Some(bucket), Some(item)) =
-            (buckets.get_mut(&location.bucket), items.get(&location.item))
-        else {
+        let Some(bucket) = buckets.get_mut(&location.bucket) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let Some(item) = items.get(&location.item) else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let UnixMs(now) = context.now;
         let mut parts = OwnedParts::default();
-        ReferredHold::of(location, item, bucket).inspect(|it| parts.set(it));
+        if let Some(referred) = ReferredHold::of(location, item, bucket) {
+            parts.set(&referred);
+        }
         let record = HoldRecord {
             parts: parts.borrowed(),
             placed_at: now,

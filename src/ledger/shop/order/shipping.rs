@@ -163,12 +163,12 @@ impl Ledger {
         let has_parcel = lacks_line || units_to_pack(covered) > 0;
         let head_ships = has_parcel && !has_later_lines && !head.record.parts.has::<Shipped>();
         if head_ships {
-            let (at, mut parts) = self.plan_shipment(head, 1);
+            let ShipPlan { at, mut parts } = self.plan_shipment(head, 1);
             if shipped_after > order.placed_lines() {
                 parts.set(&ShippedLines(shipped_after));
             }
             distant.store(&mut parts)?;
-            plan.records.push((at, parts));
+            plan.records.push(ShipPlan { at, parts });
         } else if count > shipped_before || distant.is_owed {
             let mut parts = head.record.parts.with(&ShippedLines(shipped_after));
             distant.store(&mut parts)?;
