@@ -104,7 +104,7 @@ impl AdjustPlan {
     }
 }
 
-/// What an adjustment has done, for its receipt and its answer.
+/// The effect of an adjustment, for its receipt and its answer.
 pub(super) struct StockEffect {
     total_before: Option<u64>,
     is_no_op: bool,

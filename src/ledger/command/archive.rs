@@ -61,9 +61,17 @@ impl Handler for Archive {
             ledger.volumes.remove(number, &mut ledger.context);
         }
         let mut draft = VolumeDraft::new();
-        archive.sales.iter().try_for_each(|first| ledger.archive_row(*first, &mut draft));
-        let mut items = archive.adjusted.iter();
-        items.try_for_each(|it| ledger.archive_adjustments(*it, &mut draft));
+        // Each list ends at its first element for which the volume has no room.
+        for first in &archive.sales {
+            if ledger.archive_row(*first, &mut draft).is_none() {
+                break;
+            }
+        }
+        for item in &archive.adjusted {
+            if ledger.archive_adjustments(*item, &mut draft).is_none() {
+                break;
+            }
+        }
         ledger.finish_volume(draft);
         Answer::Noted
     }

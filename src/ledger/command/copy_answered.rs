@@ -53,7 +53,7 @@ impl Handler for CopyAnswered {
         let is_newer = match answered.state {
             CopyState::Erased => item.record.retired,
             CopyState::Applied { revision, held, broken, .. } => {
-                let differs = (held, broken) != (copy.held, copy.broken);
+                let differs = held != copy.held || broken != copy.broken;
                 let newer = revision > copy.revision || (revision == copy.revision && differs);
                 newer && revision <= home.config && !item.record.retired
             }

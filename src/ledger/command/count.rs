@@ -42,8 +42,13 @@ pub struct CountedUnits {
     pub shipped: u64,
 }
 
+pub(crate) struct CountPlan {
+    change: ShelfChange,
+    receipt: CountReceipt,
+}
+
 impl Handler for Count {
-    type Plan = (ShelfChange, CountReceipt);
+    type Plan = CountPlan;
 
     fn since(count: &Self) -> SchemaVersion {
         if count.promised_elsewhere.is_some() {
@@ -95,10 +100,11 @@ impl Handler for Count {
             return ledger.item_unchanged(key);
         }
         let delta = change.wanted.saturating_sub(bucket.wanted());
-        Ok((change, CountReceipt { if_revision, report, delta, is_equal }))
+        Ok(CountPlan { change, receipt: CountReceipt { if_revision, report, delta, is_equal } })
     }
 
-    fn apply(count: &Self, (change, receipt): Self::Plan, ledger: &mut Ledger) -> Answer {
+    fn apply(count: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let CountPlan { change, receipt } = plan;
         let is_equal = receipt.is_equal;
         if count.promised_elsewhere.is_some() {
             ledger.share_shelf(change.item);

@@ -60,8 +60,12 @@ impl Handler<Box<FinalAdjust>> for FinalAdjust {
 
     fn apply(last: &Box<Self>, _: Demand, ledger: &mut Ledger) -> Answer {
         let (answer, key, names) = match &**last {
-            Self::One(it) => (Adjust::execute(it, ledger), &it.key, vec![it.name.borrowed()]),
-            Self::Many(it) => (AdjustMany::execute(it, ledger), &it.key, it.names().collect()),
+            Self::One(adjust) => {
+                (Adjust::execute(adjust, ledger), &adjust.key, vec![adjust.name.borrowed()])
+            }
+            Self::Many(many) => {
+                (AdjustMany::execute(many, ledger), &many.key, many.names().collect())
+            }
             Self::NotLowered { adjust, why } => {
                 (Answer::Refused(why.clone()), &adjust.key, vec![adjust.name.borrowed()])
             }

@@ -20,8 +20,14 @@ pub struct LowerEnd {
 
 pub(crate) struct LowerCommit;
 
+pub(crate) struct LowerCommitPlan {
+    item: ItemRef,
+    lowering: Lowering,
+    demand: Demand,
+}
+
 impl Handler<LowerEnd> for LowerCommit {
-    type Plan = (ItemRef, Lowering, Demand);
+    type Plan = LowerCommitPlan;
 
     fn destination(end: &LowerEnd) -> Destination<'_> {
         Destination::Home(end.name.borrowed())
@@ -45,17 +51,17 @@ impl Handler<LowerEnd> for LowerCommit {
             });
         }
         let demand = Demand { bucket: Some(bucket.key), quantity: units, free: reach, buyer: None };
-        Ok((key, lowering.clone(), demand))
+        Ok(LowerCommitPlan { item: key, lowering: lowering.clone(), demand })
     }
 
     fn demand(plan: &Self::Plan) -> Demand {
-        plan.2
+        plan.demand
     }
 
-    fn apply(_: &LowerEnd, (key, lowering, _): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let Lowering { begin, units, region } = lowering;
-        ledger.set_lowering(key, None);
+    fn apply(_: &LowerEnd, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Lowering { begin, units, region } = plan.lowering;
+        ledger.set_lowering(plan.item, None);
         let delta = TotalDelta { raise: 0, lower: units, region };
-        ledger.change_total(key, &adjust_of(&begin), delta)
+        ledger.change_total(plan.item, &adjust_of(&begin), delta)
     }
 }

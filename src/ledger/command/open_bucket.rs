@@ -72,8 +72,9 @@ impl Handler for OpenBucket {
 
     fn apply(open: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
         let item = open.bucket.item_ref();
+        let (position, buckets) = open.place;
         // A region's floor belongs to its first bucket.
-        let floor = if open.place.0 == 0 { open.floor } else { 0 };
+        let floor = if position == 0 { open.floor } else { 0 };
         let region = RegionRecord::new(&RegionInfo {
             ordinal: open.region,
             name: open.region_name.as_str().into(),
@@ -94,7 +95,6 @@ impl Handler for OpenBucket {
                 ledger.redefine(item, &open.definition);
             }
         }
-        let (position, buckets) = open.place;
         let place = PlaceInRegion { position, buckets };
         let stock = StockCounters::with_floor(open.floor);
         ledger.add_bucket(Bucket::new(open.bucket, open.region, place, stock));

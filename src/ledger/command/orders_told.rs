@@ -8,17 +8,17 @@ pub struct OrdersTold(pub BucketRef);
 impl Handler for OrdersTold {
     type Plan = ();
 
-    fn destination(told: &Self) -> Destination<'_> {
-        Destination::Bucket(told.0, None)
+    fn destination(OrdersTold(bucket): &Self) -> Destination<'_> {
+        Destination::Bucket(*bucket, None)
     }
 
-    fn check(told: &Self, ledger: &Ledger) -> Checked<()> {
-        let is_waiting = ledger.buckets.get(&told.0).is_some_and(|it| it.must_tell_orders);
+    fn check(OrdersTold(bucket): &Self, ledger: &Ledger) -> Checked<()> {
+        let is_waiting = ledger.buckets.get(bucket).is_some_and(|it| it.must_tell_orders);
         if is_waiting { Ok(()) } else { answer_now(Answer::Noted) }
     }
 
-    fn apply(told: &Self, (): (), ledger: &mut Ledger) -> Answer {
-        ledger.set_must_tell_orders(told.0, false);
+    fn apply(OrdersTold(bucket): &Self, (): (), ledger: &mut Ledger) -> Answer {
+        ledger.set_must_tell_orders(*bucket, false);
         Answer::Noted
     }
 }

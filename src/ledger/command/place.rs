@@ -376,7 +376,7 @@ impl Ledger {
         }
 
         let mut checked = self.check_place(place, hashes);
-        // Due holds stand in the way of choosing named units. A check cannot sweep them, so that
+        // Due holds may have the best named units. A check cannot sweep them, so that
         // happens here, as far as the entry's budget allows, and the choice is made again.
         if let Ok(plan) = &checked
             && plan.sweeps_first

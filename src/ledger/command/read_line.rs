@@ -12,12 +12,12 @@ pub struct ReadLine(pub LineRef);
 impl Handler for ReadLine {
     type Plan = Infallible;
 
-    fn destination(read: &Self) -> Destination<'_> {
-        Destination::Shard(read.0.site.shard)
+    fn destination(ReadLine(line): &Self) -> Destination<'_> {
+        Destination::Shard(line.site.shard)
     }
 
-    fn check(read: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        answer_now(ledger.answer_line(&read.0))
+    fn check(ReadLine(line): &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        answer_now(ledger.answer_line(line))
     }
 
     fn apply(_: &Self, plan: Self::Plan, _: &mut Ledger) -> Answer {

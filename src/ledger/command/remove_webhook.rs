@@ -14,8 +14,8 @@ impl Handler for RemoveWebhook {
         Destination::Shard(ROSTER_SHARD)
     }
 
-    fn check(remove: &Self, ledger: &Ledger) -> Checked<usize> {
-        match ledger.find_webhook(|hook| hook.id == remove.0) {
+    fn check(RemoveWebhook(id): &Self, ledger: &Ledger) -> Checked<usize> {
+        match ledger.find_webhook(|hook| hook.id == *id) {
             Some((position, _)) => Ok(position),
             None => answer_now(Answer::Noted),
         }

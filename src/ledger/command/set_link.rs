@@ -17,8 +17,15 @@ pub struct SetLink {
     pub counter: LinkCounter,
 }
 
+pub(crate) struct LinkPlan {
+    item: ItemRef,
+    /// `None` if the command only creates the link.
+    delta: Option<TotalDelta>,
+    demand: Demand,
+}
+
 impl Handler for SetLink {
-    type Plan = (ItemRef, Option<(TotalDelta, Demand)>);
+    type Plan = LinkPlan;
 
     fn destination(set: &Self) -> Destination<'_> {
         Destination::Home(set.name.borrowed())
@@ -37,7 +44,8 @@ impl Handler for SetLink {
         if known.is_none() {
             ledger.check_linkable(key, item, home)?;
         }
-        let (sent, accepted) = known.map_or((0, 0), |link| (link.sent, link.accepted));
+        let sent = known.map_or(0, |link| link.sent);
+        let accepted = known.map_or(0, |link| link.accepted);
         let change = match set.counter {
             LinkCounter::Sent(value) if value > sent => {
                 // The closed copy of a restore drill has the original's id.
@@ -50,19 +58,24 @@ impl Handler for SetLink {
                 Change::Raise(value.saturating_sub(accepted))
             }
             LinkCounter::Sent(_) | LinkCounter::Accepted(_) => {
-                return known.map_or(Ok((key, None)), |_| answer_now(ledger.answer_links(key)));
+                if known.is_some() {
+                    return answer_now(ledger.answer_links(key));
+                }
+                return Ok(LinkPlan { item: key, delta: None, demand: Demand::default() });
             }
         };
-        Ok((key, Some(ledger.check_total_change(key, item, home, change)?)))
+        let (delta, demand) = ledger.check_total_change(key, item, home, change)?;
+        Ok(LinkPlan { item: key, delta: Some(delta), demand })
     }
 
-    fn demand((_, change): &Self::Plan) -> Demand {
-        change.as_ref().map_or_else(Demand::default, |(_, demand)| *demand)
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.demand
     }
 
-    fn apply(set: &Self, (key, change): Self::Plan, ledger: &mut Ledger) -> Answer {
+    fn apply(set: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let key = plan.item;
         ledger.raise_link(key, set.peer, set.counter);
-        if let Some((delta, _)) = change {
+        if let Some(delta) = plan.delta {
             if let Some(item) = ledger.touch_item(key) {
                 item.revise();
             }
