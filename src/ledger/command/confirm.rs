@@ -54,7 +54,7 @@ impl Handler for Confirm {
         let Some(ids) = units else { return Self::plan(confirm, None, ledger) };
         let hold = ledger.hold(hold, tenant)?;
         let plan = |named| Self::plan(confirm, Some(named), ledger);
-        ledger.plan_named(&hold, key, (ids, *quantity), plan)
+        ledger.plan_named(&hold, key, ids, *quantity, plan)
     }
 
     fn demand(plan: &Self::Plan) -> Demand {

@@ -85,7 +85,7 @@ impl Handler for Return {
         require(!(options.lines && options.after_shipment), "lines", rule)?;
         let Some(ids) = units else { return returned.plan(None, ledger) };
         let hold = ledger.hold(hold, tenant)?;
-        ledger.plan_named(&hold, key, (ids, *quantity), |named| returned.plan(Some(named), ledger))
+        ledger.plan_named(&hold, key, ids, *quantity, |named| returned.plan(Some(named), ledger))
     }
 
     fn apply(returned: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {

@@ -10,7 +10,7 @@ use super::slot_order::RunPosition;
 use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::bucket::{Bucket, Contribution, HOUR_MS, PlaceInRegion};
-use crate::holds::hold::buyer_limit::check_limit;
+use crate::holds::hold::buyer_limit::{BuyerUnits, check_limit};
 use crate::holds::hold::grant::new_hold;
 use crate::holds::hold::id::Tagger;
 use crate::holds::item::StoredItem;
@@ -432,9 +432,10 @@ impl Bucket {
             && let Some(buyer) = buyer
             && let Some(records) = records
         {
-            records.usage(hash, buyer, context.now.0)
+            let (held, sold) = records.usage(hash, buyer, context.now.0);
+            BuyerUnits { held, sold }
         } else {
-            Default::default()
+            BuyerUnits::NONE
         };
         check_limit(limit, usage, quantity).ok().map(Allowance::Left)
     }

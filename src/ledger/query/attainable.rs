@@ -55,7 +55,7 @@ impl Ledger {
             let Some(buyer) = place.buyer else { return Some(limit) };
             let hashes = self.hashes(place.buyer, place.key);
             let (location, _, bucket) = self.locate(hashes, place.key_scope()).ok()?;
-            let (_, sold) = self.usage_at(location, bucket, buyer);
+            let sold = self.usage_at(location, bucket, buyer).sold;
             Some(limit.saturating_sub(sold))
         });
         let is_whole = item.record.layout.len() == 1;

@@ -44,7 +44,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::holds::bucket::Bucket;
-use crate::holds::hold::grant::KeyLocation;
+use crate::holds::hold::buyer_limit::BuyerUnits;
+use crate::holds::hold::grant::{KeyLocation, LocatedKey};
 use crate::holds::hold::substitutes::is_paid_key;
 use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::{bucket_ref, first_bucket};
@@ -54,8 +55,7 @@ use crate::shop::cart::{CartRole, UNPLACED_LINE_KEY, WholeLine, is_line_key};
 use crate::validate::{Checked, refuse};
 use crate::{
     BucketId, BucketPlacement, BucketRef, Command, EndReferred, ItemRef, KeyVerdict, Ledger,
-    NameRef, PlaceOptions, PlaceRef, RecordAddress, RecordRefund, Refusal, RegionOrdinal, ScopeRef,
-    Void,
+    NameRef, PlaceOptions, PlaceRef, RecordRefund, Refusal, RegionOrdinal, ScopeRef, Void,
 };
 
 /// A dormant bucket's statement that it has no record of a key, with the units that the key's buyer
@@ -70,10 +70,6 @@ pub struct Referral {
     pub sold: u64,
 }
 
-/// The result of [`Ledger::locate`]: a key's location, with the item and the bucket that it names.
-/// The location has a `sequence` if the key has a record.
-type LocatedKey<'a> = (KeyLocation, &'a StoredItem, &'a Bucket);
-
 impl StoredItem {
     /// Returns the bucket that a key is routed to. A collapse does not change it.
     fn owner_of(
@@ -82,14 +78,13 @@ impl StoredItem {
         region: RegionOrdinal,
         scope: ScopeRef<'_>,
     ) -> BucketPlacement {
-        let ItemRef { home: home_shard, item: item_number } = item;
         let region_buckets = || self.record.layout.iter().filter(|it| it.region == region);
         let bucket_count = u16::try_from(region_buckets().count()).unwrap_or(u16::MAX);
         let buyer_or_key = scope.buyer.unwrap_or(scope.key);
-        let position = owner_position(item_number, region, buyer_or_key, bucket_count);
+        let position = owner_position(item.item, region, buyer_or_key, bucket_count);
         match region_buckets().nth(position.into()) {
             Some(owner) => *owner,
-            None => BucketPlacement { bucket: BucketId(0), shard: home_shard, region },
+            None => BucketPlacement { bucket: BucketId(0), shard: item.home, region },
         }
     }
 }
@@ -178,16 +173,16 @@ impl Ledger {
     #[inline(never)]
     pub(crate) fn locate_collapsed<'a>(
         &'a self,
-        item_key: ItemRef,
+        item_ref: ItemRef,
         item: &'a StoredItem,
         region: RegionOrdinal,
         hashes: KeyHashes,
         scope: ScopeRef<'_>,
     ) -> Checked<LocatedKey<'a>> {
-        let owner = item.owner_of(item_key, region, scope).bucket;
+        let owner = item.owner_of(item_ref, region, scope).bucket;
         let mut without_record = None;
         for id in [owner, BucketId(0)] {
-            let Some(bucket) = self.buckets.get(&bucket_ref(item_key, id)) else { continue };
+            let Some(bucket) = self.buckets.get(&bucket_ref(item_ref, id)) else { continue };
             let record = self.known_in_region(bucket, hashes, region, scope.buyer, scope.key);
             // Bucket 0 serves all regions now, so the key's region may differ from the bucket's.
             let location = KeyLocation { region, ..bucket.location_of(hashes, record) };
@@ -242,7 +237,7 @@ impl Ledger {
             // Rule 1: the dormant owner takes no new key.
             return refuse(Refusal::Referred(referral));
         };
-        let referred = (referral.held, referral.sold);
+        let referred = BuyerUnits { held: referral.held, sold: referral.sold };
         Ok((KeyLocation { bucket: bucket_zero.key, referred, ..location }, item, bucket_zero))
     }
 
@@ -284,9 +279,9 @@ impl Ledger {
     /// Makes a bucket's referral for a key that has no record there. `slot` is the key's slot,
     /// which has all records of its buyer.
     fn referral_from(&self, bucket: &Bucket, slot: u16, buyer: Option<&str>) -> Referral {
-        let (held, sold) = match buyer {
+        let BuyerUnits { held, sold } = match buyer {
             Some(buyer) => bucket.usage(slot, buyer, self.now().0, &self.context.hasher),
-            None => (0, 0),
+            None => BuyerUnits::NONE,
         };
         Referral { bucket: bucket.key, held, sold }
     }
@@ -317,7 +312,7 @@ impl Ledger {
         // A recorded sale may be stored under another key than it names.
         let resolved = if place.options.paid { self.resolve_paid(place).ok() } else { None };
         let place = match &resolved {
-            Some((stored, _, _)) => stored.borrowed(),
+            Some(sale) => sale.place.borrowed(),
             None => place,
         };
         let hashes = self.hashes(place.buyer, place.key);
@@ -367,8 +362,7 @@ fn stays_in_dormant_bucket(place: PlaceRef<'_>, item: &StoredItem, dormant: &Buc
     }
     // An exchange returns units of an older sale in the same command, and so in the same bucket.
     let Some(returned) = &place.options.returns else { return false };
-    let RecordAddress { bucket: sale_bucket, .. } = returned.hold.address();
-    sale_bucket == dormant.key
+    returned.hold.address().bucket == dormant.key
 }
 
 /// Returns whether a placement is a line to which no buyer's limit applies, so that it needs no

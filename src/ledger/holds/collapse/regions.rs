@@ -9,6 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::holds::bucket::Bucket;
+use crate::holds::hold::buyer_limit::BuyerUnits;
 use crate::holds::hold::grant::KeyLocation;
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::KeyHashes;
@@ -24,7 +25,8 @@ pub(crate) struct ReferredHold {
     pub(crate) region: RegionOrdinal,
     /// The region's name, because an event is read without its item.
     pub(crate) name: String,
-    /// The buyer's held and sold units in the dormant bucket, for a late confirm.
+    /// The buyer's held and sold units in the dormant bucket, for a late confirm. The stored
+    /// form is a pair, in that order.
     units: (u64, u64),
 }
 
@@ -36,12 +38,12 @@ impl ReferredHold {
     /// Returns the part of a new record, if it needs one.
     #[inline]
     pub(crate) fn of(at: KeyLocation, item: &StoredItem, bucket: &Bucket) -> Option<ReferredHold> {
-        let KeyLocation { region, referred: units, .. } = at;
-        if region == bucket.region && units == (0, 0) {
+        let KeyLocation { region, referred, .. } = at;
+        if region == bucket.region && referred == BuyerUnits::NONE {
             return None;
         }
         let name = (*item.region_name(region)).to_owned();
-        Some(ReferredHold { region, name, units })
+        Some(ReferredHold { region, name, units: (referred.held, referred.sold) })
     }
 }
 
@@ -55,8 +57,10 @@ impl Bucket {
         record: &HoldRecord<'_>,
     ) -> KeyLocation {
         let (region, referred) = match record.parts.get() {
-            Some(ReferredHold { region, units, .. }) => (region, units),
-            None => (self.region, (0, 0)),
+            Some(ReferredHold { region, units: (held, sold), .. }) => {
+                (region, BuyerUnits { held, sold })
+            }
+            None => (self.region, BuyerUnits::NONE),
         };
         let item = self.key.item_ref();
         KeyLocation { item, bucket: self.key, region, referred, slot, sequence: Some(sequence) }
@@ -118,27 +122,28 @@ impl Ledger {
 
     /// Returns a buyer's held and sold units in the region of `at`, including those of a referral.
     #[inline]
-    pub(crate) fn usage_at(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> (u64, u64) {
-        let (mut held, mut sold) = bucket.usage(at.slot, buyer, self.now().0, &self.context.hasher);
-        let has_units = held > 0 || sold > 0;
-        if has_units && self.mixes_regions(at.item) {
-            (held, sold) = self.scan_usage(at, bucket, buyer);
+    pub(crate) fn usage_at(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> BuyerUnits {
+        let mut own = bucket.usage(at.slot, buyer, self.now().0, &self.context.hasher);
+        if own != BuyerUnits::NONE && self.mixes_regions(at.item) {
+            own = self.scan_usage(at, bucket, buyer);
         }
-        let (referred_held, referred_sold) = at.referred;
-        (referred_held.saturating_add(held), referred_sold.saturating_add(sold))
+        BuyerUnits {
+            held: at.referred.held.saturating_add(own.held),
+            sold: at.referred.sold.saturating_add(own.sold),
+        }
     }
 
     /// Returns whether a bucket of the item may have records of several regions.
     #[inline]
-    fn mixes_regions(&self, key: ItemRef) -> bool {
-        let Some(item) = self.items.get(&key) else { return false };
+    fn mixes_regions(&self, item: ItemRef) -> bool {
+        let Some(item) = self.items.get(&item) else { return false };
         item.is_collapsed() && item.record.regions.len() > 1
     }
 
     /// Reads a buyer's slot record by record, and returns the held and sold units in the region of
     /// `at`.
-    fn scan_usage(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> (u64, u64) {
-        let Some(slot) = bucket.slot(at.slot) else { return (0, 0) };
+    fn scan_usage(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> BuyerUnits {
+        let Some(slot) = bucket.slot(at.slot) else { return BuyerUnits::NONE };
         let now = self.now().0;
         let mut held = 0_u64;
         let mut sold = 0_u64;
@@ -153,6 +158,6 @@ impl Ledger {
             held = held.saturating_add(record.claimed());
             sold = sold.saturating_add(record.sold);
         }
-        (held, sold)
+        BuyerUnits { held, sold }
     }
 }

@@ -10,13 +10,30 @@ use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::SlotHasher;
 use crate::validate::{Checked, invalid, refuse};
 
+/// The units that count against a buyer's limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct BuyerUnits {
+    /// The units in unexpired holds.
+    pub(crate) held: u64,
+    pub(crate) sold: u64,
+}
+
+impl BuyerUnits {
+    pub(crate) const NONE: BuyerUnits = BuyerUnits { held: 0, sold: 0 };
+
+    #[inline]
+    pub(crate) fn total(self) -> u64 {
+        self.held.saturating_add(self.sold)
+    }
+}
+
 /// Returns how many more units a buyer with this usage may take, or refuses if that is less than
 /// `quantity`.
 #[inline]
-pub(crate) fn check_limit(limit: u64, (held, sold): (u64, u64), quantity: u64) -> Checked<u64> {
-    let left = limit.saturating_sub(held.saturating_add(sold));
+pub(crate) fn check_limit(limit: u64, usage: BuyerUnits, quantity: u64) -> Checked<u64> {
+    let left = limit.saturating_sub(usage.total());
     if quantity > left {
-        return refuse(Refusal::BuyerLimit { limit, held, sold });
+        return refuse(Refusal::BuyerLimit { limit, held: usage.held, sold: usage.sold });
     }
     Ok(left)
 }
@@ -33,15 +50,16 @@ pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()>
 }
 
 impl Bucket {
-    /// Returns a buyer's units at `now`: (in unexpired holds, sold).
+    /// Returns a buyer's units at `now`.
     pub(crate) fn usage(
         &self,
         slot: u16,
         buyer: &str,
         now: u64,
         hasher: &SlotHasher,
-    ) -> (u64, u64) {
-        let Some(records) = self.slot(slot) else { return (0, 0) };
-        records.usage(hasher.buyer(buyer), buyer, now)
+    ) -> BuyerUnits {
+        let Some(records) = self.slot(slot) else { return BuyerUnits::NONE };
+        let (held, sold) = records.usage(hasher.buyer(buyer), buyer, now);
+        BuyerUnits { held, sold }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::buyer_limit::check_limit;
+use super::buyer_limit::{BuyerUnits, check_limit};
 use crate::context::LedgerContext;
 use crate::holds::bucket::{Bucket, PlaceInRegion};
 use crate::holds::item::StoredItem;
@@ -24,20 +24,32 @@ pub(crate) struct KeyLocation {
     pub(crate) bucket: BucketRef,
     pub(crate) region: RegionOrdinal,
     /// The buyer's held and sold units in a dormant bucket (`holds/collapse/mod.rs`).
-    pub(crate) referred: (u64, u64),
+    pub(crate) referred: BuyerUnits,
     pub(crate) slot: u16,
     /// The sequence of the key's record, if it has one.
     pub(crate) sequence: Option<u64>,
 }
 
+/// The result of [`Ledger::locate`]: a key's location, with the item and the bucket that it names.
+/// The location has a `sequence` if the key has a record.
+pub(crate) type LocatedKey<'a> = (KeyLocation, &'a StoredItem, &'a Bucket);
+
 impl Bucket {
     /// Returns the location of a key, given the slot and sequence of its record.
     #[inline]
     pub(crate) fn location_of(&self, hashes: KeyHashes, known: Option<(u16, u64)>) -> KeyLocation {
-        let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
-        let item = self.key.item_ref();
-        let region = self.region;
-        KeyLocation { item, bucket: self.key, region, referred: (0, 0), slot, sequence }
+        let (slot, sequence) = match known {
+            Some((slot, sequence)) => (slot, Some(sequence)),
+            None => (hashes.slot, None),
+        };
+        KeyLocation {
+            item: self.key.item_ref(),
+            bucket: self.key,
+            region: self.region,
+            referred: BuyerUnits::NONE,
+            slot,
+            sequence,
+        }
     }
 }
 
@@ -59,11 +71,7 @@ pub(crate) fn new_hold<'a>(
 
 impl Ledger {
     /// Finds the bucket, slot and record of a placement key.
-    pub(crate) fn locate(
-        &self,
-        hashes: KeyHashes,
-        scope: ScopeRef<'_>,
-    ) -> Checked<(KeyLocation, &StoredItem, &Bucket)> {
+    pub(crate) fn locate(&self, hashes: KeyHashes, scope: ScopeRef<'_>) -> Checked<LocatedKey<'_>> {
         let ScopeRef { name, region, buyer, key } = scope;
         let found = self.item_named(name);
         if found.is_err() {
@@ -71,7 +79,7 @@ impl Ledger {
             validate::item_name(name)?;
         }
         validate::placing(region, buyer, key)?;
-        let (item_key, item) = found?;
+        let (item_ref, item) = found?;
         let Some(region) = item.region(region) else {
             return refuse(match item.record.home {
                 Some(_) => Refusal::RegionNotFound,
@@ -80,21 +88,20 @@ impl Ledger {
         };
         let region = region.ordinal;
         if item.is_collapsed() {
-            return self.locate_collapsed(item_key, item, region, hashes, scope);
+            return self.locate_collapsed(item_ref, item, region, hashes, scope);
         }
-        let owner = buyer.unwrap_or(key);
-        let bucket = self.buckets_of(item_key).find(|bucket| {
-            let PlaceInRegion { position: place, buckets: places } = bucket.place;
-            bucket.region == region
-                && (owner_position(item_key.item, region, owner, places) == place
-                    || planted(Fault::ForeignBuyer))
+        let buyer_or_key = buyer.unwrap_or(key);
+        let owner = self.buckets_of(item_ref).find(|bucket| {
+            if bucket.region != region {
+                return false;
+            }
+            let PlaceInRegion { position, buckets } = bucket.place;
+            owner_position(item_ref.item, region, buyer_or_key, buckets) == position
+                || planted(Fault::ForeignBuyer)
         });
-        let Some(bucket) = bucket else { return refuse(Refusal::NotOwner) };
-        Ok((
-            bucket.location_of(hashes, self.known_placement(bucket, hashes, buyer, key)),
-            item,
-            bucket,
-        ))
+        let Some(bucket) = owner else { return refuse(Refusal::NotOwner) };
+        let known = self.known_placement(bucket, hashes, buyer, key);
+        Ok((bucket.location_of(hashes, known), item, bucket))
     }
 
     /// Refuses if the item is paused or closed, or the region is closed.
@@ -128,12 +135,12 @@ impl Ledger {
         let opens_at = item.record.definition.terms.opens_at;
         let closes_at = item.record.definition.terms.closes_at;
         let now = self.context.now;
-        let is_outside =
-            opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end);
-        if is_outside {
-            // Report only a future opening: a finished sale does not reopen.
-            let opens_at = opens_at.filter(|opens| now < *opens);
+        if opens_at.is_some_and(|opening| now < opening) {
             return refuse(Refusal::SaleNotOpen { opens_at, closes_at });
+        }
+        if closes_at.is_some_and(|closing| now >= closing) {
+            // Report only a future opening: a finished sale does not reopen.
+            return refuse(Refusal::SaleNotOpen { opens_at: None, closes_at });
         }
         Ok(())
     }
@@ -163,19 +170,19 @@ impl Ledger {
         limit: Option<u64>,
         quantity: u64,
     ) -> Checked<Option<(u64, u64)>> {
-        let secret = &self.context.settings.tag_key;
-        let mut allowance = None;
-        if let Some(limit) = limit {
-            let (held, sold) = match buyer {
-                Some(buyer) => self.usage_at(location, bucket, buyer),
-                None => (0, 0),
-            };
-            let sold = if planted(Fault::LimitForgetsSales) { 0 } else { sold };
-            let left = check_limit(limit, (held, sold), quantity)?;
-            allowance = buyer
-                .map(|b| (buyer_in_region(secret, location.item.item, location.region, b), left));
+        let Some(limit) = limit else { return Ok(None) };
+        let mut usage = match buyer {
+            Some(buyer) => self.usage_at(location, bucket, buyer),
+            None => BuyerUnits::NONE,
+        };
+        if planted(Fault::LimitForgetsSales) {
+            usage.sold = 0;
         }
-        Ok(allowance)
+        let left = check_limit(limit, usage, quantity)?;
+        let Some(buyer) = buyer else { return Ok(None) };
+        let secret = &self.context.settings.tag_key;
+        let buyer_hash = buyer_in_region(secret, location.item.item, location.region, buyer);
+        Ok(Some((buyer_hash, left)))
     }
 
     /// Checks that the bucket can give `quantity` units. Returns [`Demand::free`].

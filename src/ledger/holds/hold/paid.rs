@@ -23,6 +23,7 @@ use super::substitutes::is_paid_key;
 use super::transitions::{HoldEffect, HoldRef};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
+use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::CartPart;
 use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
@@ -45,6 +46,16 @@ pub(crate) struct PaidPlan {
     pub(crate) plan: PlacePlan,
     /// The placement as it is stored.
     place: Place,
+    /// The hold that the placement is a substitute for.
+    lapsed: Option<RecordAddress>,
+}
+
+/// A paid placement, and the holds that its key has already.
+pub(crate) struct ResolvedSale<'a> {
+    /// The placement as it is stored.
+    pub(crate) place: Place,
+    /// The existing hold that the placement sells or replays.
+    known: Option<HoldRef<'a>>,
     /// The hold that the placement is a substitute for.
     lapsed: Option<RecordAddress>,
 }
@@ -85,7 +96,7 @@ impl HoldView {
     pub fn paid_confirm_as(&self, reference: Option<&str>) -> Confirm {
         let is_new =
             self.is_order() && self.note.is_none() && self.reference.as_deref() != reference;
-        let reference = reference.filter(|_| is_new).unwrap_or(PAID_NOTE);
+        let reference = if is_new { reference.unwrap_or(PAID_NOTE) } else { PAID_NOTE };
         Confirm { reference: Some(reference.to_owned()), ..self.paid_confirm() }
     }
 
@@ -108,7 +119,7 @@ impl Ledger {
     pub(crate) fn plan_paid(&self, request: PlaceRef<'_>) -> Checked<PaidPlan> {
         validate::quantity("quantity", request.quantity)?;
         validate::reference("reference", request.reference)?;
-        let (place, known, lapsed) = self.resolve_paid(request)?;
+        let ResolvedSale { place, known, lapsed } = self.resolve_paid(request)?;
         let plan = match known {
             Some(hold) => self.plan_known_sale(request, &hold)?,
             None => self.plan_lost_sale(place.borrowed())?,
@@ -116,11 +127,8 @@ impl Ledger {
         Ok(PaidPlan { plan, place, lapsed })
     }
 
-    /// Returns the placement as it is stored, the hold that it sells, and the one that has lapsed.
-    pub(crate) fn resolve_paid(
-        &self,
-        request: PlaceRef<'_>,
-    ) -> Checked<(Place, Option<HoldRef<'_>>, Option<RecordAddress>)> {
+    /// Finds the holds of a paid placement, and decides the key and options that it is stored with.
+    pub(crate) fn resolve_paid(&self, request: PlaceRef<'_>) -> Checked<ResolvedSale<'_>> {
         let found = self.locate(self.hashes(request.buyer, request.key), request.key_scope())?;
         let own = HoldRef::at(found);
         let mut place = request.owned();
@@ -133,39 +141,57 @@ impl Ledger {
             };
             // The shop finds the sale by its reference.
             let own_key = std::mem::replace(&mut place.key, key);
-            let known = hold.order().and(hold.record.reference);
-            place.reference.get_or_insert(known.map_or(own_key, str::to_owned));
+            let order_reference = if hold.order().is_some() { hold.record.reference } else { None };
+            place.reference.get_or_insert(order_reference.map_or(own_key, str::to_owned));
             if hold.record.parts.has::<Predecessor>() {
                 // The lapsed hold has made that replacement.
-                (place.options.replaces, place.options.returns) = (None, None);
+                place.options.replaces = None;
+                place.options.returns = None;
             }
             lapsed = Some(hold.address());
         }
-        let options = &mut place.options;
-        (options.wait_ms, options.confirm) = (None, false);
-        let old = options.predecessor().and_then(|id| self.hold(&id, request.name.tenant).ok());
-        if request.order().is_some() && place.reference.is_none() {
-            place.reference = old.and_then(|old| old.record.reference).map(str::to_owned);
-        }
-        let gives_way = |old: HoldRef<'_>| {
-            use RecordStatus::{Expired, Held, Sold};
-            matches!(old.record.status, Held | Expired | Sold)
-        };
-        if !old.is_some_and(gives_way) {
-            (options.replaces, options.returns) = (None, None);
-        }
-        // A file of sales does not say whether the units had shipped.
-        if let Some((returned, old)) = options.returns.as_mut().zip(old) {
-            returned.after_shipment |= self.follows(Rule::PaidExchangeMayFollowShipment)
-                && returned.quantity > old.record.unshipped();
-        }
+        place.options.wait_ms = None;
+        place.options.confirm = false;
+        self.fit_to_predecessor(request, &mut place);
         if let Some(sale) = known.filter(|it| it.record.is_recorded_sale()) {
             self.check_return_recorded(place.borrowed(), &[own.unwrap_or(sale), sale])?;
         } else if known.is_none() && is_paid_key(request.key) {
             // A dormant bucket would take this key for that of a substitute.
             self.admit_key(found, request.key_scope(), &request.options.referrals)?;
         }
-        Ok((place, known, lapsed))
+        Ok(ResolvedSale { place, known, lapsed })
+    }
+
+    /// Adapts the stored form of a paid placement to the state in which its predecessor is now.
+    fn fit_to_predecessor(&self, request: PlaceRef<'_>, place: &mut Place) {
+        let options = &mut place.options;
+        let Some(id) = options.predecessor() else { return };
+        let Ok(old) = self.hold(&id, request.name.tenant) else {
+            options.replaces = None;
+            options.returns = None;
+            return;
+        };
+        if request.order().is_some() && place.reference.is_none() {
+            place.reference = old.record.reference.map(str::to_owned);
+        }
+        let gives_way = matches!(
+            old.record.status,
+            RecordStatus::Held | RecordStatus::Expired | RecordStatus::Sold
+        );
+        if !gives_way {
+            options.replaces = None;
+            options.returns = None;
+            return;
+        }
+        if !self.follows(Rule::PaidExchangeMayFollowShipment) {
+            return;
+        }
+        // A file of sales does not say whether the units had shipped.
+        if let Some(returned) = &mut options.returns
+            && returned.quantity > old.record.unshipped()
+        {
+            returned.after_shipment = true;
+        }
     }
 
     fn plan_known_sale(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
@@ -175,7 +201,8 @@ impl Ledger {
         let role = place.options.cart.as_deref();
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
-        } else if status == RecordStatus::Released {
+        }
+        if status == RecordStatus::Released {
             return self.ended(hold);
         }
         let is_sold = record.confirmed > 0;
@@ -189,8 +216,11 @@ impl Ledger {
             return self.already_done(hold);
         }
         check_retry((place.quantity > record.quantity).then_some("quantity"))?;
-        let bits = place.options.named_seats().map(|ids| hold.unit_bits(ids, place.quantity));
-        let named = bits.transpose()?.map(|(bits, _)| bits);
+        let mut named = None;
+        if let Some(ids) = place.options.named_seats() {
+            let (bits, _) = hold.unit_bits(ids, place.quantity)?;
+            named = Some(bits);
+        }
         if is_sold {
             return self.already_done(hold);
         }
@@ -198,7 +228,7 @@ impl Ledger {
         check_paused(hold.item)?;
         let parts = hold.sell_units(place.quantity, named, now)?;
         let units = if status == RecordStatus::Held { 0 } else { place.quantity };
-        let demand = self.paid_demand((hold.location, hold.item, hold.bucket), units)?;
+        let demand = self.paid_demand(hold.location, hold.item, hold.bucket, units)?;
         let mut plan = PlacePlan::new(hold.location, demand);
         plan.parts = parts.unwrap_or_default();
         // An item with named units has no waiting list.
@@ -210,13 +240,14 @@ impl Ledger {
     }
 
     fn plan_lost_sale(&self, place: PlaceRef<'_>) -> Checked<PlacePlan> {
-        let found @ (location, item, bucket) =
-            self.locate_placement(self.hashes(place.buyer, place.key), place)?;
+        let found = self.locate_placement(self.hashes(place.buyer, place.key), place)?;
+        let (location, item, bucket) = found;
         self.check_cart_role(place, location, item)?;
         if let Some(order) = place.order() {
             order.check_form()?;
             item.check_expanded(place, bucket)?;
-            let mut plan = PlacePlan::new(location, self.paid_demand(found, place.quantity)?);
+            let demand = self.paid_demand(location, item, bucket, place.quantity)?;
+            let mut plan = PlacePlan::new(location, demand);
             if let Some(role) = &place.options.cart {
                 self.plan_cart_role(place, role, item, &mut plan)?;
             }
@@ -242,7 +273,9 @@ impl Ledger {
     /// Checks that a bucket can give units to a paid sale, if need be as a deficit.
     pub(crate) fn paid_demand(
         &self,
-        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+        location: KeyLocation,
+        item: &StoredItem,
+        bucket: &Bucket,
         quantity: u64,
     ) -> Checked<Demand> {
         let free = if !self.allows_deficit(item, bucket) {
@@ -259,10 +292,15 @@ impl Ledger {
     }
 
     fn allows_deficit(&self, item: &StoredItem, bucket: &Bucket) -> bool {
-        item.record.home.as_ref().is_some_and(|home| home.lowering.is_none())
-            && (item.has_only(bucket) || (item.is_collapsed() && !item.is_dormant(bucket.key)))
-            && bucket.hall.is_none()
-            && (self.follows(Rule::UntrackedItemMayHaveDeficit) || bucket.is_tracked())
+        let Some(home) = &item.record.home else { return false };
+        if home.lowering.is_some() || bucket.hall.is_some() {
+            return false;
+        }
+        if !self.follows(Rule::UntrackedItemMayHaveDeficit) && !bucket.is_tracked() {
+            return false;
+        }
+        let sells_for_all = item.is_collapsed() && !item.is_dormant(bucket.key);
+        item.has_only(bucket) || sells_for_all
     }
 
     #[inline(never)]
@@ -279,36 +317,56 @@ impl Ledger {
         } else if let refused @ Answer::Refused(_) = self.place_whole(place, hashes) {
             return refused;
         }
-        let mut parts = Some(&plan.parts).filter(|parts| !parts.borrowed().is_empty());
-        let KeyLocation { bucket, slot, sequence, .. } = plan.location;
-        let sequence = sequence.or_else(|| {
-            parts = None;
+        let slot = plan.location.slot;
+        let mut parts = None;
+        let sequence = if let Some(sequence) = plan.location.sequence {
+            // A new record is made with its parts. An existing one gets them with the sale.
+            if !plan.parts.borrowed().is_empty() {
+                parts = Some(&plan.parts);
+            }
+            sequence
+        } else {
             if !is_whole {
                 self.apply_plan(place, hashes, &plan);
             }
-            Some(self.hold_of_key(place.key_scope()).ok()??.sequence)
-        });
-        // Versions 1 to 3 store no notes.
+            let Ok(Some(placed)) = self.hold_of_key(place.key_scope()) else {
+                return Answer::Refused(Refusal::NotOwner);
+            };
+            placed.sequence
+        };
+        let sale = RecordAddress { bucket: plan.location.bucket, slot, sequence };
         let note = self.follows(Rule::NotesAreStored).then_some(PAID_NOTE);
-        let Some((found, sequence)) = self.buckets.get_mut(&bucket).zip(sequence) else {
+        let Some(bucket) = self.buckets.get_mut(&sale.bucket) else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let revision = self.context.index.0;
-        found.update_with(slot, sequence, note, parts, &mut self.context, |record| {
+        bucket.update_with(slot, sequence, note, parts, &mut self.context, |record| {
             if place.options.cart.is_none() {
                 HoldEffect::Confirm { units: place.quantity }.on(record);
                 record.revision = revision;
             }
         });
-        if let Some(old) = lapsed.filter(|_| self.follows(Rule::PredecessorNamesSuccessor)) {
-            let parts = self.buckets.get(&bucket).and_then(|found| {
-                let id = self.id_of(found, slot, sequence, self.now().0);
-                Some(self.hold_at(old)?.record.parts.with(&Successor(id)))
-            });
-            self.set_parts(old, parts.as_ref());
+        if let Some(lapsed) = lapsed
+            && self.follows(Rule::PredecessorNamesSuccessor)
+        {
+            let parts = self.parts_naming_substitute(lapsed, sale);
+            self.set_parts(lapsed, parts.as_ref());
         }
-        let hold = self.view_at(RecordAddress { bucket, slot, sequence });
-        hold.map_or(Answer::Settled, |hold| Answer::Hold { hold, replayed: false })
+        match self.view_at(sale) {
+            Some(hold) => Answer::Hold { hold, replayed: false },
+            None => Answer::Settled,
+        }
+    }
+
+    /// Returns the parts of a lapsed hold, with a substitute that is placed now as its successor.
+    fn parts_naming_substitute(
+        &self,
+        lapsed: RecordAddress,
+        substitute: RecordAddress,
+    ) -> Option<OwnedParts> {
+        let bucket = self.buckets.get(&substitute.bucket)?;
+        let id = self.id_of(bucket, substitute.slot, substitute.sequence, self.now().0);
+        Some(self.hold_at(lapsed)?.record.parts.with(&Successor(id)))
     }
 
     /// Takes as a deficit the units that a paid order lacks in a bucket, which must be swept.
@@ -326,12 +384,16 @@ impl Ledger {
         }
         let lines = order.whole_lines().iter();
         let scopes = lines.flat_map(|line| line.scopes(order.name.tenant, order.buyer));
-        let sales = scopes.filter_map(|scope| {
-            let region = scope.region.filter(|_| self.follows(Rule::HomeRegionsAreLocal));
+        let mut sales = Vec::new();
+        for scope in scopes {
+            let region = if self.follows(Rule::HomeRegionsAreLocal) { scope.region } else { None };
             let scope = ScopeRef { key: order.key, region, ..scope };
-            self.hold_of_key(scope).ok()?.filter(|sale| self.full_view(sale).is_separate_sale())
-        });
-        let sales: Vec<_> = sales.collect();
+            if let Ok(Some(hold)) = self.hold_of_key(scope)
+                && self.full_view(&hold).is_separate_sale()
+            {
+                sales.push(hold);
+            }
+        }
         let Some(first) = sales.first() else { return Ok(()) };
         self.check_return_recorded(order, &sales)?;
         self.ended(first)
@@ -368,7 +430,8 @@ impl Ledger {
 
     /// Makes the plan's units available. Due holds are swept first, the sale's own included, so
     /// that their units count once.
-    fn provide_units(&mut self, PlacePlan { location, demand, parts, .. }: &PlacePlan) {
+    fn provide_units(&mut self, plan: &PlacePlan) {
+        let PlacePlan { location, demand, parts, .. } = plan;
         let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(&location.bucket) else { return };
         if let Some(sequence) = location.sequence
@@ -378,7 +441,8 @@ impl Ledger {
         }
         bucket.reclaim_units(parts.borrowed(), context);
         bucket.reclaim(demand.quantity, context);
-        if let missing @ 1.. = demand.quantity.saturating_sub(bucket.stock.available()) {
+        let missing = demand.quantity.saturating_sub(bucket.stock.available());
+        if missing > 0 {
             self.take_deficit(location.item, missing);
         }
     }

@@ -7,6 +7,7 @@
 use crate::format::page::PageId;
 use crate::format::page::value::encode_value_page;
 use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
 use crate::{
     Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
@@ -16,7 +17,8 @@ use crate::{
 /// The least that a recovery adds to item numbers and revisions.
 const LOST_NUMBERS: u64 = 1_000_000;
 
-/// The sequences below an absent id that may prove its loss. Part of the rules of version 8.
+/// The sequences below an absent id that may prove its loss. Part of the rule
+/// `LostPredecessorIsIgnored`.
 const NEAR_RECORDS: u64 = 64;
 
 impl Ledger {
@@ -48,11 +50,10 @@ impl Ledger {
         let step = LOST_NUMBERS.saturating_add(lost_ms);
         self.skip_deleted_revisions(step);
         for entry in self.roll().into_iter().filter(|entry| entry.is_home) {
-            let key = entry.item;
-            if let Some(item) = self.touch_item(key) {
+            if let Some(item) = self.touch_item(entry.item) {
                 item.record.revision = item.record.revision.saturating_add(step);
             }
-            if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
+            if let Some(bucket) = self.buckets.get_mut(&first_bucket(entry.item)) {
                 bucket.skip_section_revisions(step, &mut self.context);
             }
         }
@@ -75,9 +76,14 @@ impl Ledger {
     #[doc(hidden)]
     pub fn recovery_after(&self, id: &HoldId) -> Option<UnixMs> {
         let key = &self.context.settings.tag_key;
-        let ends = self.recoveries.get();
-        let starts = std::iter::once(None).chain(ends.iter().copied().map(Some));
-        starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag).map(|(_, end)| *end)
+        let mut previous = None;
+        for &recovery in self.recoveries.get() {
+            if id.tag_of(key, previous) == id.tag {
+                return Some(recovery);
+            }
+            previous = Some(recovery);
+        }
+        None
     }
 
     /// Returns whether only a lost log has given out the `replaces` of a placement in `bucket`. The
@@ -86,28 +92,39 @@ impl Ledger {
     /// An id that the recovered data gave out may be absent too: its hold was forgotten, or renewed
     /// under another id that can still be sold. So a doubtful id does not count as lost.
     pub(crate) fn is_lost_predecessor(&self, options: &PlaceOptions, bucket: BucketRef) -> bool {
-        let is_lost = |id: HoldId| {
-            let end = self.recovery_after(&id)?;
-            if (BucketRef { home: id.home, item: id.item, bucket: id.bucket }) != bucket {
-                // The item was lost too, and has been created again.
-                let new = &self.live_item(bucket.item_ref())?.record;
-                let is_new = new.created_at > end;
-                let is_gone = self.items.get(&id.item_ref()).is_none();
-                return Some(
-                    is_new && is_gone && self.may_have_numbered(new.name.borrowed(), id.home),
-                );
-            }
-            let slots = &self.buckets.get(&bucket)?.holds.slots;
-            if id.sequence >= slots.next_sequence(id.slot) {
-                return Some(true);
-            }
-            // Sequences rise with time, so a later record at or below the id proves the loss.
-            let near = slots.get(id.slot)?.records_from(id.sequence.saturating_sub(NEAR_RECORDS));
-            Some(near.take_while(|(at, _)| *at <= id.sequence).any(|(_, it)| it.placed_at > end.0))
-        };
-        self.follows(Rule::LostPredecessorIsIgnored)
-            && options.returns.is_none()
-            && options.replaces.and_then(is_lost) == Some(true)
+        if !self.follows(Rule::LostPredecessorIsIgnored) || options.returns.is_some() {
+            return false;
+        }
+        let Some(id) = options.replaces else { return false };
+        let Some(recovery) = self.recovery_after(&id) else { return false };
+        let named_bucket = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
+        if named_bucket == bucket {
+            self.is_lost_record(&id, bucket, recovery)
+        } else {
+            self.is_of_lost_item(&id, bucket.item_ref(), recovery)
+        }
+    }
+
+    /// Returns whether the item of an id was lost too, and has been created again as `successor`.
+    fn is_of_lost_item(&self, id: &HoldId, successor: ItemRef, recovery: UnixMs) -> bool {
+        let Some(item) = self.live_item(successor) else { return false };
+        let is_new = item.record.created_at > recovery;
+        let is_gone = self.items.get(&id.item_ref()).is_none();
+        is_new && is_gone && self.may_have_numbered(item.record.name.borrowed(), id.home)
+    }
+
+    /// Returns whether the recovered data of a bucket ended before the sequence of an id.
+    fn is_lost_record(&self, id: &HoldId, bucket: BucketRef, recovery: UnixMs) -> bool {
+        let Some(bucket) = self.buckets.get(&bucket) else { return false };
+        let slots = &bucket.holds.slots;
+        if id.sequence >= slots.next_sequence(id.slot) {
+            return true;
+        }
+        let Some(slot) = slots.get(id.slot) else { return false };
+        // Sequences rise with time, so a later record at or below the id proves the loss.
+        slot.records_from(id.sequence.saturating_sub(NEAR_RECORDS))
+            .take_while(|(sequence, _)| *sequence <= id.sequence)
+            .any(|(_, record)| record.placed_at > recovery.0)
     }
 
     /// Iterates over the shard's items without the order books.
@@ -119,12 +136,11 @@ impl Ledger {
     /// Returns whether an item that allows a deficit has `units` only if some of its holds end.
     #[doc(hidden)]
     pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
-        self.live_item(item).is_some_and(crate::holds::item::StoredItem::is_whole)
-            && self.buckets.get(&first_bucket(item)).is_some_and(|bucket| {
-                bucket.hall.is_none()
-                    && bucket.sellable(self.now().0) < units
-                    && units <= bucket.unsold()
-            })
+        if !self.live_item(item).is_some_and(StoredItem::is_whole) {
+            return false;
+        }
+        let Some(bucket) = self.buckets.get(&first_bucket(item)) else { return false };
+        bucket.hall.is_none() && bucket.sellable(self.now().0) < units && units <= bucket.unsold()
     }
 
     /// Returns the items that have promised units beyond their stock, with those units.
@@ -132,7 +148,10 @@ impl Ledger {
     pub fn deficits(&self) -> impl Iterator<Item = (ItemName, u64)> {
         self.buckets.values().filter_map(|bucket| {
             let units = bucket.stock.excess().saturating_sub(bucket.free(self.now().0));
-            (units > 0).then(|| Some((self.name_at(bucket.key)?, units)))?
+            if units == 0 {
+                return None;
+            }
+            Some((self.name_at(bucket.key)?, units))
         })
     }
 

@@ -15,7 +15,7 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::grant::KeyLocation;
+use super::grant::{KeyLocation, LocatedKey};
 use super::paid::check_paused;
 use super::transitions::{HoldEffect, HoldRef};
 use crate::format::page::tagged::is_default;
@@ -57,11 +57,12 @@ impl ReturnedUnits {
     fn fingerprint(&self, confirm: bool) -> u64 {
         let names = self.units.as_ref().map(UnitIds::sorted).unwrap_or_default();
         let hash = xxh3_64_with_seed(names.join("\n").as_bytes(), self.quantity);
-        match [self.write_off, self.after_shipment, confirm].map(u8::from) {
-            // The records of version 6 have this hash.
-            [0, 0, 0] => hash.max(1),
-            options => xxh3_64_with_seed(&options, hash).max(1),
+        let options = [self.write_off, self.after_shipment, confirm].map(u8::from);
+        if options == [0, 0, 0] {
+            // Records that are older than these options have this hash.
+            return hash.max(1);
         }
+        xxh3_64_with_seed(&options, hash).max(1)
     }
 }
 
@@ -114,7 +115,7 @@ pub(crate) struct Predecessor {
 impl HoldRecord<'_> {
     /// Returns whether the record is the receipt of a placement with `returns`.
     pub(crate) fn has_returned_units(&self) -> bool {
-        self.parts.get::<Predecessor>().is_some_and(|it| it.request != 0)
+        self.parts.get::<Predecessor>().is_some_and(Predecessor::is_returned)
     }
 }
 
@@ -122,6 +123,11 @@ impl Predecessor {
     pub(crate) fn new(hold: HoldId, held_since: u64, options: &PlaceOptions) -> Predecessor {
         let request = options.returns.as_ref().map_or(0, |it| it.fingerprint(options.confirm));
         Predecessor { hold, held_since, request }
+    }
+
+    /// Returns whether the placement has named the hold in `returns`, not in `replaces`.
+    fn is_returned(self) -> bool {
+        self.request != 0
     }
 }
 
@@ -137,20 +143,29 @@ impl RecordPart for Successor {
     const TAG: PartTag = PartTag::Successor;
 }
 
+/// What a successor takes over from a predecessor that is still held.
+#[derive(Debug, Clone, Copy)]
+struct HoldBudget {
+    rules: HoldRules,
+    extends_used: u16,
+}
+
+/// The planned change of a predecessor.
 #[derive(Debug, Clone)]
 pub(crate) struct Succession {
     pub(crate) at: RecordAddress,
     effect: HoldEffect,
     /// Replaces the predecessor's parts.
     pub(crate) parts: Option<OwnedParts>,
-    /// The rules and the used extensions of a live predecessor.
-    budget: Option<(HoldRules, u16)>,
+    /// `None` unless the predecessor is still held.
+    budget: Option<HoldBudget>,
 }
 
 impl Succession {
     pub(crate) fn pass_budget_to(&self, successor: &mut HoldRecord<'_>) {
         if let Some(budget) = self.budget {
-            (successor.rules.hold, successor.extends_used) = budget;
+            successor.rules.hold = budget.rules;
+            successor.extends_used = budget.extends_used;
         }
     }
 }
@@ -168,11 +183,18 @@ pub struct GivenBack {
 impl HoldRecord<'_> {
     /// Refuses a retry that gives back other units than the first request.
     pub(crate) fn check_same_predecessor(&self, options: &PlaceOptions) -> Checked<()> {
-        let known = self.parts.get::<Predecessor>().map(|it| (it.hold, it.request));
-        let returned =
-            options.returns.as_ref().map(|it| (it.hold, it.fingerprint(options.confirm)));
-        check_retry((returned != known.filter(|it| it.1 != 0)).then_some("returns"))?;
-        let replaced = known.filter(|it| it.1 == 0).map(|it| it.0);
+        let known = self.parts.get::<Predecessor>();
+        let known_return = known.filter(|it| it.is_returned());
+        let is_same_return = match (&options.returns, known_return) {
+            (Some(returned), Some(first)) => {
+                returned.hold == first.hold
+                    && returned.fingerprint(options.confirm) == first.request
+            }
+            (None, None) => true,
+            (Some(_), None) | (None, Some(_)) => false,
+        };
+        check_retry((!is_same_return).then_some("returns"))?;
+        let replaced = known.filter(|it| !it.is_returned()).map(|it| it.hold);
         check_retry((options.replaces != replaced).then_some("replaces"))
     }
 }
@@ -184,17 +206,14 @@ impl Ledger {
         &self,
         place: PlaceRef<'_>,
         id: HoldId,
-        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+        found: LocatedKey<'_>,
     ) -> Checked<PlacePlan> {
+        let (location, item, bucket) = found;
         let options = place.options;
         let now = self.context.now.0;
         let is_plain = options.cart.is_none() && options.wait_ms.is_none();
         if is_plain && self.is_lost_predecessor(options, location.bucket) {
-            let alone = &PlaceOptions { replaces: None, ..options.clone() };
-            let hashes = self.hashes(place.buyer, place.key);
-            let mut plan = self.check_place(PlaceRef { options: alone, ..place }, hashes)?;
-            plan.parts.set(&Predecessor::new(id, now, options));
-            return Ok(plan);
+            return self.plan_without_predecessor(place, id);
         }
         let old = self.predecessor(place, id, location)?;
         let is_alone = options.replaces.is_none() || options.returns.is_none();
@@ -218,17 +237,16 @@ impl Ledger {
         if let Some(seats) = seats {
             plan.parts = seats.into_parts(bucket, now)?;
         }
-        // Without a buyer, each hold is limited by its own quantity.
-        let more =
-            options.returns.as_ref().map_or(extra, |it| place.quantity.saturating_sub(it.quantity));
-        let keeps_buyer = place.buyer == old.record.buyer && (place.buyer.is_some() || more == 0);
-        let counted = if keeps_buyer { more } else { place.quantity };
-        let limit = item.rules.limit.filter(|_| counted > 0 && !options.paid);
+        let counted = units_against_limit(place, &old.record, extra);
+        let is_limited = counted > 0 && !options.paid;
+        let limit = if is_limited { item.rules.limit } else { None };
         let buyer = self.check_allowance(location, bucket, place.buyer, limit, counted)?;
-        let free = match extra {
-            0 => 0,
-            _ if options.paid => self.paid_demand((location, item, bucket), extra)?.free,
-            _ => self.check_extra_stock(location, bucket, extra)?,
+        let free = if extra == 0 {
+            0
+        } else if options.paid {
+            self.paid_demand(location, item, bucket, extra)?.free
+        } else {
+            self.check_extra_stock(location, bucket, extra)?
         };
         plan.demand = Demand { bucket: Some(location.bucket), quantity: extra, free, buyer };
         let is_live = succession.budget.is_some();
@@ -236,6 +254,15 @@ impl Ledger {
         let held_since = if is_live { old.record.held_since() } else { now };
         plan.parts.set(&Predecessor::new(id, held_since, options));
         plan.succession = Some(Box::new(succession));
+        Ok(plan)
+    }
+
+    /// Plans a plain placement that only remembers its lost predecessor, to recognise a retry.
+    fn plan_without_predecessor(&self, place: PlaceRef<'_>, lost: HoldId) -> Checked<PlacePlan> {
+        let options = &PlaceOptions { replaces: None, ..place.options.clone() };
+        let hashes = self.hashes(place.buyer, place.key);
+        let mut plan = self.check_place(PlaceRef { options, ..place }, hashes)?;
+        plan.parts.set(&Predecessor::new(lost, self.context.now.0, place.options));
         Ok(plan)
     }
 
@@ -273,31 +300,42 @@ impl Ledger {
         }
         let old = self.hold(&id, place.name.tenant)?;
         // Two buyers may share a bucket by chance. A shop must not come to rely on that.
-        let buckets = old.bucket.place.buckets;
-        let is_other = place.buyer.is_none() || place.buyer != old.record.buyer;
-        if (buckets > 1 && is_other && !old.item.is_collapsed())
-            || old.location.region != location.region
-        {
+        let is_spread = old.bucket.place.buckets > 1 && !old.item.is_collapsed();
+        let is_same_buyer = place.buyer.is_some() && place.buyer == old.record.buyer;
+        if is_spread && !is_same_buyer {
             return ReplaceObstacle::OtherBucket.refuse(id);
         }
-        // An expired hold may be older than its item's `includes`. Its successor would lack parts.
+        if old.location.region != location.region {
+            return ReplaceObstacle::OtherBucket.refuse(id);
+        }
         let parts = old.record.parts;
         let is_in_cart = parts.has::<CartPart>() || parts.has::<LinePart>();
-        let may_leave = place.options.returns.is_some()
-            && old.record.confirmed > 0
-            && self.follows(Rule::CartMayBeExchanged)
-            && !old.record.is_bundled();
-        if (is_in_cart && !may_leave) || old.item.is_bundle() {
+        if is_in_cart && !self.may_leave_cart(&old.record, place.options) {
+            return ReplaceObstacle::InCart.refuse(id);
+        }
+        // An expired hold may be older than its item's `includes`. Its successor would lack parts.
+        if old.item.is_bundle() {
             return ReplaceObstacle::InCart.refuse(id);
         }
         Ok(old)
+    }
+
+    /// Returns whether a cart or a line may have a successor: only in the exchange of its sale.
+    fn may_leave_cart(&self, old: &HoldRecord<'_>, options: &PlaceOptions) -> bool {
+        if !self.follows(Rule::CartMayBeExchanged) {
+            return false;
+        }
+        let is_exchange = options.returns.is_some() && old.confirmed > 0;
+        is_exchange && !old.is_bundled()
     }
 
     pub(crate) fn plan_release_half(&self, old: &HoldRef<'_>, id: HoldId) -> Checked<Succession> {
         let record = &old.record;
         let (effect, budget) = match record.status_at(self.context.now.0) {
             RecordStatus::Held => {
-                (HoldEffect::Release, Some((record.rules.hold, record.extends_used)))
+                let budget =
+                    HoldBudget { rules: record.rules.hold, extends_used: record.extends_used };
+                (HoldEffect::Release, Some(budget))
             }
             // The release is final, so a late `reacquire` cannot sell both holds.
             RecordStatus::Expired => (HoldEffect::Release, None),
@@ -329,8 +367,11 @@ impl Ledger {
                 return ReplaceObstacle::Ended.refuse(id);
             }
         }
-        let named = returned.units.as_ref().map(|ids| old.unit_bits(ids, units));
-        let named = named.transpose().map_err(within_returns)?.map(|(bits, _)| bits);
+        let mut named = None;
+        if let Some(ids) = &returned.units {
+            let (bits, _) = old.unit_bits(ids, units).map_err(within_returns)?;
+            named = Some(bits);
+        }
         if named.is_none() && units > record.sold {
             return infeasible("returns.quantity", Obstacle::Sold(record.sold));
         }
@@ -339,7 +380,7 @@ impl Ledger {
         let totals = ReturnTotals::of(units, returned.write_off);
         let mut parts = self.parts_after_return(old, seats, totals, returned.options());
         let is_counted = self.follows(Rule::ExchangeCountsUnits) && record.is_line();
-        if let Some(total) = record.exchanged_with(units).filter(|_| is_counted) {
+        if is_counted && let Some(total) = record.exchanged_with(units) {
             record.parts.amend(&mut parts, &total);
         }
         let effect = HoldEffect::Return { units };
@@ -379,8 +420,7 @@ impl Ledger {
         slot: u16,
         insert: impl FnOnce(&mut Ledger) -> Answer,
     ) -> Answer {
-        let key = succession.at.bucket;
-        let Some(bucket) = self.buckets.get(&key) else {
+        let Some(bucket) = self.buckets.get(&succession.at.bucket) else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let sequence = bucket.holds.slots.next_sequence(slot);
@@ -390,7 +430,7 @@ impl Ledger {
             ledger.end_predecessor(succession, successor);
             let held = insert(ledger);
             if options.confirm {
-                ledger.sell_at(RecordAddress { bucket: key, slot, sequence })
+                ledger.sell_at(RecordAddress { bucket: succession.at.bucket, slot, sequence })
             } else {
                 held
             }
@@ -398,20 +438,20 @@ impl Ledger {
     }
 
     pub(crate) fn end_predecessor(&mut self, succession: &Succession, successor: HoldId) {
-        let Succession { at: RecordAddress { bucket: key, slot, sequence }, effect, parts, .. } =
-            succession;
+        let Succession { at, effect, parts, .. } = succession;
+        let RecordAddress { slot, sequence, .. } = *at;
         let mut parts = parts.clone();
         let names_successor = self.follows(Rule::PredecessorNamesSuccessor);
         let Ledger { buckets, context, .. } = self;
-        let Some(bucket) = buckets.get_mut(key) else { return };
-        if names_successor && let Some(record) = bucket.record(*slot, *sequence) {
+        let Some(bucket) = buckets.get_mut(&at.bucket) else { return };
+        if names_successor && let Some(record) = bucket.record(slot, sequence) {
             record.parts.amend(&mut parts, &Successor(successor));
         }
-        if bucket.record(*slot, *sequence).is_some_and(|record| record.is_due(context.now.0)) {
-            bucket.sweep(*slot, *sequence, context);
+        if bucket.record(slot, sequence).is_some_and(|record| record.is_due(context.now.0)) {
+            bucket.sweep(slot, sequence, context);
         }
         let revision = context.index.0;
-        bucket.update_with(*slot, *sequence, None, parts.as_ref(), context, |record| {
+        bucket.update_with(slot, sequence, None, parts.as_ref(), context, |record| {
             if effect.on(record) {
                 record.revision = revision;
             }
@@ -421,14 +461,35 @@ impl Ledger {
     /// Returns what a placement would give back now: nothing, unless it is a valid replacement.
     #[doc(hidden)]
     pub fn given_back(&self, place: PlaceRef<'_>) -> GivenBack {
-        let old = place.options.predecessor().and_then(|id| self.hold(&id, place.name.tenant).ok());
-        let old = old.filter(|old| old.item.record.name.borrowed() == place.name);
-        old.map_or_else(GivenBack::default, |old| GivenBack {
+        let Some(id) = place.options.predecessor() else { return GivenBack::default() };
+        let Ok(old) = self.hold(&id, place.name.tenant) else { return GivenBack::default() };
+        if old.item.record.name.borrowed() != place.name {
+            return GivenBack::default();
+        }
+        GivenBack {
             units: self.credit(&old, place.options),
             is_own: place.buyer.is_some() && place.buyer == old.record.buyer,
             is_off_sale: old.record.status == RecordStatus::Sold || old.has_blocked_unit(),
-        })
+        }
     }
+}
+
+/// Returns the units that a successor adds to its buyer's count. `extra` are those that it takes
+/// from the stock.
+fn units_against_limit(place: PlaceRef<'_>, old: &HoldRecord<'_>, extra: u64) -> u64 {
+    if place.buyer != old.buyer {
+        return place.quantity;
+    }
+    // Units that are written off return to no stock, but they do leave the buyer's count.
+    let growth = match &place.options.returns {
+        Some(returned) => place.quantity.saturating_sub(returned.quantity),
+        None => extra,
+    };
+    // Without a buyer, each hold is limited by its own quantity.
+    if place.buyer.is_none() && growth > 0 {
+        return place.quantity;
+    }
+    growth
 }
 
 /// Restates the refusal of a return as one of the placement's `returns`.

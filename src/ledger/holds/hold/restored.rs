@@ -51,26 +51,39 @@ impl<'a> RestoredShard<'a> {
 
     /// Returns the answer to a command that must not reach the ledger yet.
     pub fn withhold(&self, command: &Command) -> Option<Answer> {
-        let waits = if let Some(place) = command.placing() {
+        if let Some(place) = command.placing() {
             return self.withhold_placement(place);
-        } else if let Command::EndReferred(end) = command {
+        }
+        if let Command::EndReferred(end) = command {
             return self.withhold(&end.plain());
-        } else if let Command::ChangeOrder(change) = command {
-            self.change_waits(change)
-        } else if let Command::Confirm(it) = command {
-            it.key != PAID_NOTE && self.id_waits((&it.hold, &it.tenant), it.reacquire)
-        } else if matches!(command, Command::Release(it) if self.is_freed(&it.hold, &it.tenant)) {
-            false
-        } else if let Command::Release(it) | Command::FinalRelease(it) = command {
+        }
+        self.command_waits(command).then_some(WITHHELD)
+    }
+
+    fn command_waits(&self, command: &Command) -> bool {
+        if let Command::ChangeOrder(change) = command {
+            return self.change_waits(change);
+        }
+        if let Command::Confirm(confirm) = command {
+            let records_sale = confirm.key == PAID_NOTE;
+            return !records_sale
+                && self.id_waits(&confirm.hold, &confirm.tenant, confirm.reacquire);
+        }
+        if let Command::Release(release) = command
+            && self.is_freed(&release.hold, &release.tenant)
+        {
+            return false;
+        }
+        if let Command::Release(release) | Command::FinalRelease(release) = command {
             // A release with this note frees the units, and leaves the key undecided.
-            it.reason.as_deref() != Some(RECOVERY_NOTE)
-                && self.id_waits((&it.hold, &it.tenant), false)
-        } else if let Command::Extend(it) = command {
-            self.id_waits((&it.hold, &it.tenant), false)
-        } else {
-            command.voiding().is_some_and(|(it, _)| self.key_waits(it.scope.borrowed()))
-        };
-        waits.then_some(WITHHELD)
+            let decides_key = release.reason.as_deref() != Some(RECOVERY_NOTE);
+            return decides_key && self.id_waits(&release.hold, &release.tenant, false);
+        }
+        if let Command::Extend(extend) = command {
+            return self.id_waits(&extend.hold, &extend.tenant, false);
+        }
+        let Some((void, _)) = command.voiding() else { return false };
+        self.key_waits(void.scope.borrowed())
     }
 
     /// As [`RestoredShard::withhold`], for a placement.
@@ -80,13 +93,16 @@ impl<'a> RestoredShard<'a> {
         }
         let ends_waiting_order = |old: HoldId| {
             matches!(self.ledger.hold_of_key(place.key_scope()), Ok(None))
-                && self.id_waits((&old, place.name.tenant), false)
+                && self.id_waits(&old, place.name.tenant, false)
         };
         let waits = self.key_waits(place.key_scope())
             || place.options.replaces.is_some_and(ends_waiting_order);
         let withheld = if waits { WITHHELD } else { self.withhold_line(place)? };
         // A separate sale of one of the order's lines is a known verdict.
-        Some(self.ledger.check_not_split(place).err().map_or(withheld, |sale| *sale))
+        if let Err(sale) = self.ledger.check_not_split(place) {
+            return Some(*sale);
+        }
+        Some(withheld)
     }
 
     /// Names the first line for which a placement of new lines must wait.
@@ -113,37 +129,40 @@ impl<'a> RestoredShard<'a> {
         lines.iter().enumerate().find_map(|(at, line)| Some((at, line.items().find(waits)?)))
     }
 
-    fn change_waits(&self, change @ ChangeOrder { tenant, .. }: &ChangeOrder) -> bool {
+    fn change_waits(&self, change: &ChangeOrder) -> bool {
+        let tenant = &change.tenant;
         let ledger = self.ledger;
-        let Some(head) = ledger.order_without(change) else { return false };
-        if !is_paused(head.item) && !ledger.tenant_awaits_reopening(tenant) {
-            return ledger.is_sold_by_substitute(&head);
+        let Some(order) = ledger.order_without(change) else { return false };
+        if !is_paused(order.item) && !ledger.tenant_awaits_reopening(tenant) {
+            return ledger.is_sold_by_substitute(&order);
         }
-        let names_paused_item =
-            || self.waiting_line(tenant, &ledger.with_parts(tenant, &change.lines).0).is_some();
+        let names_paused_item = || {
+            let (lines, _) = ledger.with_parts(tenant, &change.lines);
+            self.waiting_line(tenant, &lines).is_some()
+        };
         match ledger.obstacle_of(change) {
             Some(ChangeObstacle::OtherId | ChangeObstacle::LostChoice { .. }) => true,
-            Some(ChangeObstacle::Refused(_)) if is_paused(head.item) => change.is_final,
+            Some(ChangeObstacle::Refused(_)) if is_paused(order.item) => change.is_final,
             Some(ChangeObstacle::Refused(_)) => {
-                names_paused_item() || (change.is_final && self.has_old_paused_line(&head))
+                names_paused_item() || (change.is_final && self.has_old_paused_line(&order))
             }
-            Some(ChangeObstacle::Reopened) | None => !is_paused(head.item) && names_paused_item(),
+            Some(ChangeObstacle::Reopened) | None => !is_paused(order.item) && names_paused_item(),
         }
     }
 
-    fn has_old_paused_line(&self, head: &HoldRef<'_>) -> bool {
-        let mut lines = head.order().into_iter().flat_map(|order| order.holds(self.ledger));
-        lines.any(|it| {
-            self.ledger.item_awaits_reopening(it.item.record.name.borrowed()) == Some(true)
+    fn has_old_paused_line(&self, order: &HoldRef<'_>) -> bool {
+        let mut lines = order.order().into_iter().flat_map(|part| part.holds(self.ledger));
+        lines.any(|line| {
+            self.ledger.item_awaits_reopening(line.item.record.name.borrowed()) == Some(true)
         })
     }
 
     /// Returns whether a hold or cart is released already. A shop that repeats its lost releases
     /// cannot know which of them the recovery has made.
     fn is_freed(&self, id: &HoldId, tenant: &str) -> bool {
-        self.ledger.hold(id, tenant).is_ok_and(|HoldRef { record, bucket, .. }| {
-            !bucket.keeps_every_key() && record.status_at(self.now.0) == RecordStatus::Released
-        })
+        let Ok(hold) = self.ledger.hold(id, tenant) else { return false };
+        !hold.bucket.keeps_every_key()
+            && hold.record.status_at(self.now.0) == RecordStatus::Released
     }
 
     fn is_on_sale(&self, name: NameRef<'_>) -> bool {
@@ -156,17 +175,24 @@ impl<'a> RestoredShard<'a> {
             Ok(Some(hold)) => self.hold_waits(&hold, false),
             Err(answer) if *answer != Answer::Refused(Refusal::ItemNotFound) => false,
             Ok(None) => !self.is_on_sale(scope.name) && self.has_paused_book(tenant),
-            Err(_) => {
-                let mut shards = (0..self.ledger.homes().shards).map(ShardId);
-                self.has_paused_book(tenant)
-                    || (scope.name.stock_item().is_some()
-                        && shards
-                            .any(|at| self.may_show(at, &|it| it.tenant_awaits_reopening(tenant))))
-            }
+            Err(_) => self.missing_item_waits(scope.name),
         }
     }
 
-    fn id_waits(&self, (id, tenant): (&HoldId, &str), reacquires: bool) -> bool {
+    /// The lost log may have created an item that is missing now, and sold its units.
+    fn missing_item_waits(&self, name: NameRef<'_>) -> bool {
+        if self.has_paused_book(name.tenant) {
+            return true;
+        }
+        if name.stock_item().is_none() {
+            return false;
+        }
+        let awaits_reopening = |ledger: &Ledger| ledger.tenant_awaits_reopening(name.tenant);
+        let mut shards = (0..self.ledger.homes().shards).map(ShardId);
+        shards.any(|shard| self.may_show(shard, &awaits_reopening))
+    }
+
+    fn id_waits(&self, id: &HoldId, tenant: &str, reacquires: bool) -> bool {
         let Ok(hold) = self.ledger.hold(id, tenant) else {
             let book = self.ledger.named(OrderBook::of(tenant));
             return book.is_some_and(|(key, book)| key == id.item_ref() && is_paused(book));
@@ -184,21 +210,25 @@ impl<'a> RestoredShard<'a> {
             RecordStatus::Released => record.has_recovery_note(),
             RecordStatus::Sold | RecordStatus::Returned | RecordStatus::Voided => false,
         };
+        if !is_undecided || record.is_line() {
+            return false;
+        }
         let is_old = record.placed_at <= self.recovered_at.0 || record.has_recovery_note();
-        is_undecided
-            && !record.is_line()
-            && ((is_old && self.has_paused_item(hold))
-                || (!is_open(item) && self.has_paused_book(&item.record.name.tenant)))
-            && !self.ledger.is_sold_by_substitute(hold)
+        let waits_for_item = is_old && self.has_paused_item(hold);
+        let waits_for_book = || !is_open(item) && self.has_paused_book(&item.record.name.tenant);
+        if !waits_for_item && !waits_for_book() {
+            return false;
+        }
+        !self.ledger.is_sold_by_substitute(hold)
     }
 
     /// Returns whether the recovery's pause lasts on the item of a hold or of one of its lines.
     fn has_paused_item(&self, hold: &HoldRef<'_>) -> bool {
         let lasts = StoredItem::has_first_pause;
         let sites = hold.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
-        sites.map(|site| site.bucket).chain([hold.bucket.key]).any(|at| {
-            let home = self.ledger.homes().of_item(&hold.item.record.name.tenant, at.home);
-            self.may_show(home, &|it| it.live_item(at.item_ref()).is_some_and(lasts))
+        sites.map(|site| site.bucket).chain([hold.bucket.key]).any(|bucket| {
+            let home = self.ledger.homes().of_item(&hold.item.record.name.tenant, bucket.home);
+            self.may_show(home, &|ledger| ledger.live_item(bucket.item_ref()).is_some_and(lasts))
         })
     }
 

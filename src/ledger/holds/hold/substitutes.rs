@@ -87,9 +87,14 @@ impl Ledger {
         if own.is_some_and(|own| !own.needs_substitute(now)) {
             return None;
         }
-        let keys = possible_substitutes(scope.key, units);
-        keys.filter_map(|key| self.hold_of_key(ScopeRef { key: &key, ..scope }).ok()?)
-            .find(|hold| !hold.needs_substitute(now))
+        for key in possible_substitutes(scope.key, units) {
+            if let Ok(Some(hold)) = self.hold_of_key(ScopeRef { key: &key, ..scope })
+                && !hold.needs_substitute(now)
+            {
+                return Some(hold);
+            }
+        }
+        None
     }
 
     pub(super) fn unused_substitute_key(&self, scope: ScopeRef<'_>) -> Option<String> {
@@ -97,8 +102,8 @@ impl Ledger {
             .find(|key| matches!(self.hold_of_key(ScopeRef { key, ..scope }), Ok(None)))
     }
 
-    /// Returns the sale that stands in for a lapsed hold. From schema version 8 on, it asks for a
-    /// retry while that sale awaits its confirm.
+    /// Returns the sale that stands in for a lapsed hold. Under the rule
+    /// `HeldSubstituteIsConfirmed`, it asks for a retry while that sale awaits its confirm.
     pub(crate) fn sale_instead_of(&self, hold: &HoldRef<'_>) -> Checked<Option<HoldRef<'_>>> {
         let substitute = self.substitute_of(hold);
         if substitute.is_some_and(|it| self.awaits_confirm(&it)) {
@@ -121,13 +126,15 @@ impl Ledger {
     /// Returns whether a cart's note would let a sale be recorded after its shop has ended it. A
     /// cart has that note from its paid placement on, and keeps it if a line is refused.
     pub(crate) fn outlasts_its_end(&self, record: &HoldRecord<'_>) -> bool {
-        self.follows(Rule::EndOfPaidCartIsFinal)
-            && record.note == Some(PAID_NOTE)
-            && record.confirmed == 0
-            && record.parts.get::<CartPart>().is_some_and(|cart| {
-                // A restore releases complete carts with the same note, which is no verdict.
-                !cart.is_gathered || record.status != RecordStatus::Released
-            })
+        if !self.follows(Rule::EndOfPaidCartIsFinal) {
+            return false;
+        }
+        if record.note != Some(PAID_NOTE) || record.confirmed > 0 {
+            return false;
+        }
+        let Some(cart) = record.parts.get::<CartPart>() else { return false };
+        // A restore releases complete carts with the same note, which is no verdict.
+        !cart.is_gathered || record.status != RecordStatus::Released
     }
 
     /// Removes that note, before the shop's release, edit or void.

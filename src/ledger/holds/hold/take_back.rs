@@ -43,17 +43,23 @@ impl Ledger {
         }
         let bundle = self.full_view(hold);
         let sites = bundle.bundle_parts();
-        let part = |it: &PartSite| Some((self.line_hold(&bundle.line_of(*it))?.record, it.each));
-        let may_be_filed = |it: &PartSite| part(it).is_none() && self.is_filed_alone(&hold.record);
-        if sites.iter().any(|it| it.site.shard != self.context.shard || may_be_filed(it)) {
+        let local_part = |part: &PartSite| {
+            let line = self.line_hold(&bundle.line_of(*part))?;
+            Some((line.record, part.each))
+        };
+        let is_out_of_reach = |part: &PartSite| {
+            let is_distant = part.site.shard != self.context.shard;
+            is_distant || (local_part(part).is_none() && self.is_filed_alone(&hold.record))
+        };
+        if sites.iter().any(is_out_of_reach) {
             // Such a part may have shipped, and otherwise catches up with its bundle.
             return hold.record.sold;
         }
-        self.in_parcels_with(&hold.record, sites.iter().filter_map(part))
+        self.in_parcels_with(&hold.record, sites.iter().filter_map(local_part))
     }
 
-    /// Returns the units that can come back with a parcel, given the parts of a bundle. In a
-    /// bundle, the units that never ship come back with the others.
+    /// Returns the units that can come back with a parcel, given the parts of a bundle, each with
+    /// its units in one bundle. In a bundle, the units that never ship come back with the others.
     pub(crate) fn in_parcels_with<'a>(
         &self,
         record: &HoldRecord<'_>,
@@ -61,12 +67,17 @@ impl Ledger {
     ) -> u64 {
         if !self.follows_parcels(record) {
             return record.with_buyer();
-        } else if record.is_part() {
+        }
+        if record.is_part() {
             return record.sold;
         }
-        let sets =
-            parts.filter(|it| it.0.ships()).map(|it| it.0.with_buyer().div_ceil(it.1.max(1)));
-        sets.fold(record.with_buyer(), u64::max).min(record.sold)
+        let mut bundles = record.with_buyer();
+        for (part, each) in parts {
+            if part.ships() {
+                bundles = bundles.max(part.with_buyer().div_ceil(each.max(1)));
+            }
+        }
+        bundles.min(record.sold)
     }
 
     /// Returns whether a hold can have [`Unsent`] units.

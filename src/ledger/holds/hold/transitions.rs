@@ -6,7 +6,7 @@
 //! under a new key, such as a second release, stores only its receipt, and only while room for
 //! returns remains.
 
-use super::grant::KeyLocation;
+use super::grant::{KeyLocation, LocatedKey};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::record::parts::OwnedParts;
@@ -33,9 +33,8 @@ pub(crate) struct HoldRef<'a> {
 impl<'a> HoldRef<'a> {
     /// Returns the record that a located key has, which may be a void.
     #[inline]
-    pub(crate) fn at(
-        (location, item, bucket): (KeyLocation, &'a StoredItem, &'a Bucket),
-    ) -> Option<HoldRef<'a>> {
+    pub(crate) fn at(found: LocatedKey<'a>) -> Option<HoldRef<'a>> {
+        let (location, item, bucket) = found;
         let sequence = location.sequence?;
         let record = bucket.record(location.slot, sequence)?;
         let location = bucket.location_at(location.slot, sequence, &record);
@@ -96,39 +95,39 @@ impl Ledger {
         if !self.has_tag(id) {
             return refuse(Refusal::HoldNotFound);
         }
-        let item_key = id.item_ref();
-        let bucket_key = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
-        let Some(item) = self.live_item(item_key) else {
+        let bucket_ref = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
+        let Some(item) = self.live_item(id.item_ref()) else {
             self.check_shard(self.homes().of_item(tenant, id.home))?;
             return refuse(Refusal::HoldNotFound);
         };
         if item.record.name.tenant != tenant {
             return refuse(Refusal::HoldNotFound);
         }
-        let Some(bucket) = self.buckets.get(&bucket_key) else {
+        let Some(bucket) = self.buckets.get(&bucket_ref) else {
             return refuse(Refusal::NotOwner);
         };
-        let record = bucket.record(id.slot, id.sequence);
-        let is_match = |record: &HoldRecord<'_>| {
-            record.status != RecordStatus::Voided
-                && bucket.region == id.region
-                // Without a recovery, `has_tag` has checked the only tag.
-&& (self.recoveries.get().is_empty() || self.tag_of(id, record.placed_at) == id.tag)
+        let Some(record) = bucket.record(id.slot, id.sequence) else {
+            return refuse(Refusal::HoldNotFound);
         };
-        let Some(record) = record.filter(is_match) else { return refuse(Refusal::HoldNotFound) };
+        if record.status == RecordStatus::Voided || bucket.region != id.region {
+            return refuse(Refusal::HoldNotFound);
+        }
+        // Without a recovery, `has_tag` has checked the only tag.
+        let is_recovered = !self.recoveries.get().is_empty();
+        if is_recovered && self.tag_of(id, record.placed_at) != id.tag {
+            return refuse(Refusal::HoldNotFound);
+        }
         let location = bucket.location_at(id.slot, id.sequence, &record);
         Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
     }
 
     /// Finds a record, which may be a void, unless its item is deleted.
     pub(crate) fn hold_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
-        let RecordAddress { bucket: key, slot, sequence } = at;
-        let item_key = at.bucket.item_ref();
-        let item = self.live_item(item_key)?;
-        let bucket = self.buckets.get(&key)?;
-        let record = bucket.record(slot, sequence)?;
-        let location = bucket.location_at(slot, sequence, &record);
-        Some(HoldRef { location, sequence, item, bucket, record })
+        let item = self.live_item(at.bucket.item_ref())?;
+        let bucket = self.buckets.get(&at.bucket)?;
+        let record = bucket.record(at.slot, at.sequence)?;
+        let location = bucket.location_at(at.slot, at.sequence, &record);
+        Some(HoldRef { location, sequence: at.sequence, item, bucket, record })
     }
 
     pub(crate) fn hold_view(&self, id: &HoldId, tenant: &str) -> Option<Box<HoldView>> {
@@ -165,18 +164,22 @@ impl Ledger {
         &self,
         hold: &HoldRef<'_>,
         key: &str,
-        (ids, quantity): (&UnitIds, Option<u64>),
+        ids: &UnitIds,
+        quantity: Option<u64>,
         plan: impl FnOnce(u64) -> Checked<Transition>,
     ) -> Checked<Transition> {
         let (named, kept) = hold.unit_bits(ids, quantity.unwrap_or(0))?;
-        let units = (xxhash_rust::xxh3::xxh3_64(&named.to_le_bytes()) as u32).max(1);
+        // A receipt stores zero if its operation has named no units.
+        let units_hash = (xxhash_rust::xxh3::xxh3_64(&named.to_le_bytes()) as u32).max(1);
         let (_, known) = self.known_operation(&hold.record, key);
-        check_retry(known.filter(|it| it.units != 0 && it.units != units).map(|_| "units"))?;
+        let names_other_units =
+            known.is_some_and(|receipt| receipt.units != 0 && receipt.units != units_hash);
+        check_retry(names_other_units.then_some("units"))?;
         let mut change = plan(named)?;
         if change.replayed && kept & !named != 0 {
             return invalid("units", "must be the units that the hold was confirmed for");
         }
-        change.operation.units = units;
+        change.operation.units = units_hash;
         Ok(change)
     }
 
@@ -231,25 +234,28 @@ impl Ledger {
     /// Applies a checked operation. `note` is the caller's text of a confirm or release.
     pub(crate) fn transition(&mut self, change: Transition, note: Option<&str>) -> Answer {
         let Transition { at, replayed, .. } = change;
-        let applied = self.apply_transition(change, note);
-        applied.map_or(Answer::Refused(Refusal::NotOwner), |()| self.answer_at(at, replayed))
+        if self.apply_transition(change, note).is_none() {
+            return Answer::Refused(Refusal::NotOwner);
+        }
+        self.answer_at(at, replayed)
     }
 
-    /// As [`Ledger::transition`], without the answer.
+    /// As [`Ledger::transition`], without the answer. Returns `None` if the bucket is not here.
     pub(crate) fn apply_transition(
         &mut self,
         change: Transition,
         note: Option<&str>,
     ) -> Option<()> {
-        let note = note.filter(|_| self.follows(Rule::NotesAreStored) && !change.replayed);
+        let stores_note = note.is_some() && self.follows(Rule::NotesAreStored) && !change.replayed;
+        let note = if stores_note { note } else { None };
         let Ledger { buckets, context, .. } = self;
-        let Transition {
-            at: RecordAddress { bucket: key, slot, sequence }, operation, effect, ..
-        } = change;
-        let bucket = buckets.get_mut(&key)?;
+        let Transition { at, operation, effect, .. } = change;
+        let RecordAddress { slot, sequence, .. } = at;
+        let bucket = buckets.get_mut(&at.bucket)?;
         let now = context.now.0;
+        // The summary is cheaper to read than the record, and rules out most holds.
         let summary = bucket.slot(slot).and_then(|records| records.summary(sequence));
-        if summary.is_some_and(|it| it.expires_at <= now)
+        if summary.is_some_and(|summary| summary.expires_at <= now)
             && bucket.record(slot, sequence).is_some_and(|record| record.is_due(now))
         {
             bucket.sweep(slot, sequence, context);

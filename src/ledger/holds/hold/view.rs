@@ -166,7 +166,8 @@ impl HoldView {
     /// Adds the facts. A line shows its cart's latest deadline as its own.
     pub(crate) fn set_facts(&mut self, facts: HoldFacts) {
         if let Some(line) = facts.line {
-            (self.expires_at, self.extends_left) = (line.latest, 0);
+            self.expires_at = line.latest;
+            self.extends_left = 0;
         }
         self.facts = Some(Box::new(facts));
     }
@@ -184,19 +185,20 @@ impl Ledger {
         if self.context.unanswered {
             return Box::default();
         }
-        self.build_view(item, bucket, (slot, sequence), record)
+        self.build_view(item, bucket, slot, sequence, record)
     }
 
     /// Returns a hold's view for a rule. [`Ledger::view`] is empty on a replica without callers.
     pub(crate) fn full_view(&self, hold: &HoldRef<'_>) -> Box<HoldView> {
-        self.build_view(hold.item, hold.bucket, (hold.location.slot, hold.sequence), &hold.record)
+        self.build_view(hold.item, hold.bucket, hold.location.slot, hold.sequence, &hold.record)
     }
 
     fn build_view(
         &self,
         item: &StoredItem,
         bucket: &Bucket,
-        (slot, sequence): (u16, u64),
+        slot: u16,
+        sequence: u64,
         record: &HoldRecord<'_>,
     ) -> Box<HoldView> {
         let id = self.id_of(bucket, slot, sequence, record.placed_at);

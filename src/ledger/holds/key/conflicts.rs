@@ -1,5 +1,5 @@
 //! Compares a retry with its receipt by meaning: a default that is spelled out equals one that is
-//! left out. Applies from schema version 4 on.
+//! left out. That is the rule `ExplicitDefaultIsReplay`.
 //!
 //! The defaults are those of the first request, so a later change of the item's rules never turns
 //! an identical retry into a conflict.
@@ -18,22 +18,29 @@ fn or_default(value: u64, default: u64) -> u64 {
 fn returnable_before(
     record: &HoldRecord<'_>,
     known: &OperationReceipt,
-    ReturnOptions { after_shipment, .. }: ReturnOptions,
+    options: ReturnOptions,
 ) -> u64 {
+    let after_shipment = options.after_shipment;
     let shipped = record.shipped();
-    let all = if after_shipment { shipped } else { record.confirmed.saturating_sub(shipped) };
+    let mut left = if after_shipment { shipped } else { record.confirmed.saturating_sub(shipped) };
     let earlier = record.operations.iter().take_while(|other| other.key != known.key);
-    earlier.fold(all, |left, other| {
-        let HoldOperation::Return { quantity, options } = other.arguments else { return left };
-        if options.after_shipment == after_shipment { left.saturating_sub(quantity) } else { left }
-    })
+    for receipt in earlier {
+        if let HoldOperation::Return { quantity, options } = receipt.arguments
+            && options.after_shipment == after_shipment
+        {
+            left = left.saturating_sub(quantity);
+        }
+    }
+    left
 }
 
 impl Ledger {
     /// Returns whether a repeated placement asks for the lifetime that the first one asked for.
     pub(crate) fn is_same_ttl(&self, ttl_ms: Option<u64>, record: &HoldRecord<'_>) -> bool {
-        let default =
-            if self.follows(Rule::ExplicitDefaultIsReplay) { record.rules.hold.ttl_ms } else { 0 };
+        if !self.follows(Rule::ExplicitDefaultIsReplay) {
+            return ttl_ms.unwrap_or(0) == record.ttl_requested;
+        }
+        let default = record.rules.hold.ttl_ms;
         ttl_ms.unwrap_or(default) == or_default(record.ttl_requested, default)
     }
 
@@ -47,7 +54,19 @@ impl Ledger {
         if !self.follows(Rule::ExplicitDefaultIsReplay) {
             return operation_differs(arguments, known.arguments);
         }
-        let explicit = |arguments: HoldOperation| match arguments {
+        let retry = self.with_defaults(arguments, known, record);
+        let original = self.with_defaults(known.arguments, known, record);
+        operation_differs(retry, original)
+    }
+
+    /// Spells out the defaults that applied when the operation `known` was done.
+    fn with_defaults(
+        &self,
+        arguments: HoldOperation,
+        known: &OperationReceipt,
+        record: &HoldRecord<'_>,
+    ) -> HoldOperation {
+        match arguments {
             HoldOperation::Extend { ttl_ms } => {
                 HoldOperation::Extend { ttl_ms: or_default(ttl_ms, record.rules.hold.ttl_ms) }
             }
@@ -64,8 +83,7 @@ impl Ledger {
                 HoldOperation::Change { request, is_refused: false }
             }
             HoldOperation::Release { .. } => arguments,
-        };
-        operation_differs(explicit(arguments), explicit(known.arguments))
+        }
     }
 
     /// Returns the first field in which a repeated adjustment differs from its receipt. An item's
@@ -83,60 +101,88 @@ impl Ledger {
             RecordedChange::Joint(..) => return Some("changes"),
             RecordedChange::Refused(_) => return Some("final"),
         };
+        let retry = self.with_default_region(item, adjust.change);
+        let original = self.with_default_region(item, first);
+        if let Some(field) = change_differs(retry, original) {
+            return Some(field);
+        }
+        if adjust.reason != known.reason {
+            return Some("reason");
+        }
         // Several buckets give up only free units, so there the option spells out a default.
-        let differs = adjust.only_free != was_only_free && item.record.layout.len() == 1;
+        if adjust.only_free != was_only_free && item.record.layout.len() == 1 {
+            return Some("only_free");
+        }
         let was_protected = matches!(known.change, RecordedChange::Protected(_));
-        let regions = &item.record.regions;
-        let only = regions
-            .first()
-            .filter(|_| regions.len() == 1 && self.follows(Rule::ExplicitDefaultIsReplay));
-        let explicit = |change| match (change, only) {
-            (Change::Raise(units), Some(only)) => Change::RaiseIn { units, region: only.ordinal },
-            (Change::Lower(units), Some(only)) => Change::LowerIn { units, region: only.ordinal },
-            (_, _) => change,
-        };
-        let reason = (adjust.reason != known.reason).then_some("reason");
-        change_differs(explicit(adjust.change), explicit(first))
-            .or(reason)
-            .or(differs.then_some("only_free"))
-            .or((adjust.protect.is_some() != was_protected).then_some("protect"))
+        if adjust.protect.is_some() != was_protected {
+            return Some("protect");
+        }
+        None
+    }
+
+    /// Spells out the region of a delta, if the item has only one.
+    fn with_default_region(&self, item: &StoredItem, change: Change) -> Change {
+        if !self.follows(Rule::ExplicitDefaultIsReplay) {
+            return change;
+        }
+        let [only] = &item.record.regions[..] else { return change };
+        if let Change::Raise(units) = change {
+            Change::RaiseIn { units, region: only.ordinal }
+        } else if let Change::Lower(units) = change {
+            Change::LowerIn { units, region: only.ordinal }
+        } else {
+            change
+        }
     }
 }
 
 fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'static str> {
     use HoldOperation as Op;
-    (retry != original).then_some(match (retry, original) {
+    if retry == original {
+        return None;
+    }
+    let field = match (retry, original) {
         (Op::Extend { .. }, Op::Extend { .. }) => "ttl_ms",
-        (Op::Confirm { quantity: a, .. }, Op::Confirm { quantity: b, .. }) if a != b => "quantity",
-        (Op::Confirm { reacquire: a, .. }, Op::Confirm { reacquire: b, .. }) => {
-            if a != b {
+        (
+            Op::Confirm { quantity, reacquire, .. },
+            Op::Confirm { quantity: first_quantity, reacquire: first_reacquire, .. },
+        ) => {
+            if quantity != first_quantity {
+                "quantity"
+            } else if reacquire != first_reacquire {
                 "reacquire"
             } else {
                 "reference"
             }
         }
         (Op::Release { .. }, Op::Release { .. }) => "reason",
-        (Op::Return { options: a, .. }, Op::Return { options: b, .. }) if a != b => {
-            if a.write_off != b.write_off {
+        (Op::Return { options, .. }, Op::Return { options: first, .. }) => {
+            if options == first {
+                "quantity"
+            } else if options.write_off != first.write_off {
                 "restock"
-            } else if a.lines != b.lines {
+            } else if options.lines != first.lines {
                 "lines"
             } else {
                 "after_shipment"
             }
         }
-        (Op::Return { .. }, Op::Return { .. }) => "quantity",
         (Op::Change { .. }, Op::Change { .. }) => "body",
         (_, _) => "operation",
-    })
+    };
+    Some(field)
 }
 
 fn change_differs(retry: Change, original: Change) -> Option<&'static str> {
-    (retry != original).then_some(match (retry, original) {
+    if retry == original {
+        return None;
+    }
+    let field = match (retry, original) {
         (Change::Set { total: a, .. }, Change::Set { total: b, .. }) if a == b => "if_revision",
         (Change::Set { .. }, _) => "set_total",
         (Change::RaiseIn { units: a, .. }, Change::RaiseIn { units: b, .. }) if a == b => "region",
         (Change::LowerIn { units: a, .. }, Change::LowerIn { units: b, .. }) if a == b => "region",
         (_, _) => "delta",
-    })
+    };
+    Some(field)
 }

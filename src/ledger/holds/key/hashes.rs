@@ -211,7 +211,7 @@ impl KeyIndex {
     pub(crate) fn remove(&mut self, fragment: u32, sequence: u64) {
         let gone = KeyIndexEntry::new(fragment, sequence);
         let matches =
-            |known: &KeyIndexEntry| (known.fragment, known.low) == (gone.fragment, gone.low);
+            |known: &KeyIndexEntry| known.fragment == gone.fragment && known.low == gone.low;
         if let Some(place) = self.0.find(gone.fragment, matches) {
             self.0.remove(place);
         }

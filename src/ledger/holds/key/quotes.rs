@@ -1,7 +1,7 @@
 //! The two spellings of an idempotency key: `k`, and `"k"` as the IETF draft writes the header.
 //!
-//! A receipt keeps the spelling of its command. From schema version 4 on, a lookup that misses
-//! tries the other spelling. Older entries treat the two as different keys.
+//! A receipt keeps the spelling of its command. A lookup that misses tries the other spelling.
+//! Entries before the rule `QuotedKeyIsSameKey` treat the two as different keys.
 
 use super::hashes::{KeyHashes, operation_key};
 use crate::context::LedgerContext;
@@ -80,10 +80,13 @@ impl Ledger {
             return exact;
         }
         // Older entries may have voided one spelling while the other made a hold.
-        let is_hold = |(slot, sequence): &(u16, u64)| {
-            bucket.record(*slot, *sequence).is_some_and(|it| it.status != RecordStatus::Voided)
-        };
-        exact.filter(is_hold).or(other)
+        if let Some((slot, sequence)) = exact
+            && let Some(record) = bucket.record(slot, sequence)
+            && record.status != RecordStatus::Voided
+        {
+            return exact;
+        }
+        other
     }
 
     /// Returns the hash of an operation's key, and the hold's receipt for it in either spelling.
@@ -95,11 +98,14 @@ impl Ledger {
         let secret = &self.context.settings.tag_key;
         let find = |hash| record.operations.iter().find(|operation| operation.key == hash);
         let hash = operation_key(secret, key);
-        let known = find(hash).or_else(|| {
-            // Most holds have no receipt yet, which saves the second hash.
-            record.operations.iter().next()?;
-            find(operation_key(secret, &self.respelled(key)?))
-        });
+        let mut known = find(hash);
+        // Most holds have no receipt yet, which saves the second hash.
+        if known.is_none()
+            && record.operations.iter().next().is_some()
+            && let Some(other) = self.respelled(key)
+        {
+            known = find(operation_key(secret, &other));
+        }
         (hash, known)
     }
 

@@ -12,7 +12,7 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::record::{HoldOperation, HoldRecord};
 use crate::holds::slot::HoldSlot;
-use crate::{HoldView, KeyScope, Ledger};
+use crate::{HoldView, ItemRef, KeyScope, Ledger};
 
 /// An operation, other than a placement, that was done under a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,20 +54,35 @@ impl Ledger {
     /// that were changed under one key, only some are found.
     #[doc(hidden)]
     pub fn key_use(&self, scope: &KeyScope) -> Option<KeyUse> {
-        let (number, item) = self.item_named(scope.name.borrowed()).ok()?;
+        let (item_ref, item) = self.item_named(scope.name.borrowed()).ok()?;
         let buyer = scope.buyer.as_deref();
-        let find = |key: &str| {
-            let hash = operation_key(&self.context.settings.tag_key, key);
-            let on_hold =
-                self.buckets_of(number).find_map(|one| self.use_in(item, one, buyer, hash));
-            on_hold.or_else(|| {
-                let mut kinds = [("", "adjustment"), (MOVES_INDEXED, "transfer")].into_iter();
-                let (_, operation) =
-                    kinds.find(|(prefix, _)| item.keys.contains_key(&[*prefix, key].concat()))?;
-                buyer.is_none().then_some(KeyUse { operation, hold: None })
-            })
-        };
+        let find = |key: &str| self.use_of_spelling(item_ref, item, buyer, key);
         find(&scope.key).or_else(|| find(&respelled(&scope.key)?))
+    }
+
+    fn use_of_spelling(
+        &self,
+        item_ref: ItemRef,
+        item: &StoredItem,
+        buyer: Option<&str>,
+        key: &str,
+    ) -> Option<KeyUse> {
+        let hash = operation_key(&self.context.settings.tag_key, key);
+        for bucket in self.buckets_of(item_ref) {
+            if let Some(on_hold) = self.use_in(item, bucket, buyer, hash) {
+                return Some(on_hold);
+            }
+        }
+        // Adjustments and transfers have no buyer.
+        if buyer.is_some() {
+            return None;
+        }
+        for (prefix, operation) in [("", "adjustment"), (MOVES_INDEXED, "transfer")] {
+            if item.keys.contains_key(&[prefix, key].concat()) {
+                return Some(KeyUse { operation, hold: None });
+            }
+        }
+        None
     }
 
     fn use_in(
@@ -83,7 +98,8 @@ impl Ledger {
             if buyer.is_some() && record.buyer != buyer {
                 return None;
             }
-            let operation = match record.operations.iter().find(|one| one.key == hash)?.arguments {
+            let receipt = record.operations.iter().find(|receipt| receipt.key == hash)?;
+            let operation = match receipt.arguments {
                 HoldOperation::Extend { .. } => "extend",
                 HoldOperation::Confirm { .. } => "confirm",
                 HoldOperation::Release { .. } => "release",

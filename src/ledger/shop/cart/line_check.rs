@@ -80,7 +80,7 @@ impl BucketCredit {
     fn freed(&self, at: KeyLocation, limit: u64) -> u64 {
         let own = self.allowance.get(&at.region).copied().unwrap_or(0);
         let dormant = self.dormant.get(&at.region).copied().unwrap_or(0);
-        let referred = at.referred.0.saturating_add(at.referred.1);
+        let referred = at.referred.total();
         let others_max = limit.saturating_sub(dormant);
         let still_counted = referred.saturating_sub(others_max).min(dormant);
         own.saturating_add(still_counted)
@@ -143,7 +143,7 @@ impl Ledger {
         plan.demand.free = if extra == 0 {
             0
         } else if is_exempt {
-            self.paid_demand(found, extra)?.free
+            self.paid_demand(location, item, bucket, extra)?.free
         } else {
             self.check_extra_stock(location, bucket, extra)?
         };
