@@ -105,9 +105,9 @@ impl Ledger {
         }
     }
 
-    /// Returns whether the item of an id was lost too, and has been created again as `successor`.
-    fn is_of_lost_item(&self, id: &HoldId, successor: ItemRef, recovery: UnixMs) -> bool {
-        let Some(item) = self.live_item(successor) else { return false };
+    /// Returns whether the item of an id was lost too, and has been created again as `recreated`.
+    fn is_of_lost_item(&self, id: &HoldId, recreated: ItemRef, recovery: UnixMs) -> bool {
+        let Some(item) = self.live_item(recreated) else { return false };
         let is_new = item.record.created_at > recovery;
         let is_gone = self.items.get(&id.item_ref()).is_none();
         is_new && is_gone && self.may_have_numbered(item.record.name.borrowed(), id.home)

@@ -143,7 +143,7 @@ impl RecordPart for Successor {
     const TAG: PartTag = PartTag::Successor;
 }
 
-/// What a successor takes over from a predecessor that is still held.
+/// The rules and used extensions that a successor takes over from a held predecessor.
 #[derive(Debug, Clone, Copy)]
 struct HoldBudget {
     rules: HoldRules,
