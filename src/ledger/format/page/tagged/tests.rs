@@ -90,3 +90,15 @@ fn endless_nesting_and_a_hostile_length_are_refused() {
         assert_eq!(decode::<Shape>(bytes), None);
     }
 }
+
+/// The addresses of `Archive` have been tuples since schema version 8.
+#[test]
+fn record_address_is_stored_without_the_names_of_its_fields() {
+    let at = crate::RecordAddress { bucket: crate::BucketRef::default(), slot: 7, sequence: 9 };
+    let mut of_struct = Vec::new();
+    let mut of_tuple = Vec::new();
+    super::encode(&at, &mut of_struct);
+    super::encode(&(at.bucket, at.slot, at.sequence), &mut of_tuple);
+    assert_eq!(of_struct, of_tuple);
+    assert_eq!(super::decode(&of_tuple), Some(at));
+}
