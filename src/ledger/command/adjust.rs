@@ -217,7 +217,7 @@ impl Ledger {
     ) -> Checked<(TotalDelta, Demand)> {
         let TotalDelta { raise, lower, region } = total_delta(change, item, home)?;
         if lower > 0 {
-            if !item.is_whole() {
+            if !item.sells_from_one_bucket() {
                 return refuse(Refusal::LowerInSteps);
             }
             self.check_idle(home)?;

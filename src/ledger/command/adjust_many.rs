@@ -138,7 +138,7 @@ impl AdjustMany {
         let rule =
             "must have one bucket: adjust a spread item by a call of its own, or collapse it";
         let (_, stored) = ledger.item_at_home(&name)?;
-        if !stored.is_whole() {
+        if !stored.sells_from_one_bucket() {
             let may_raise = ledger.follows(Rule::JointAdjustmentMayRaiseSpreadItem);
             require(may_raise && *delta > 0, "item", rule)?;
         }

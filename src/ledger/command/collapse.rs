@@ -21,7 +21,7 @@ impl Handler for Collapse {
 
     fn check(collapse: &Self, ledger: &Ledger) -> Checked<ItemRef> {
         let (key, item) = ledger.item_at_home(&collapse.name)?;
-        if item.is_whole() {
+        if item.sells_from_one_bucket() {
             return ledger.item_unchanged(key);
         }
         if let Some(home) = &item.record.home {

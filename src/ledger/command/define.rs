@@ -149,7 +149,11 @@ impl Ledger {
         if StoredDefinition::new(define.definition_for(item)) == record.definition {
             return self.item_unchanged(key);
         }
-        self.check_settings(define, found, if item.is_whole() { 1 } else { record.layout.len() })?;
+        self.check_settings(
+            define,
+            found,
+            if item.sells_from_one_bucket() { 1 } else { record.layout.len() },
+        )?;
         let shards = record.layout.iter().map(|bucket| bucket.shard);
         self.check_local_regions(&define.definition.settings, "local_regions", shards)?;
         Ok(DefinePlan::Change(key))

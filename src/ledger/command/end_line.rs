@@ -67,7 +67,8 @@ impl Ledger {
                 record.status = RecordStatus::Released;
             }
         });
-        self.schedule_after_cart((location.bucket, hour), true);
+        let is_finished = true;
+        self.schedule_after_cart(location.bucket, hour, is_finished);
         Some(at)
     }
 }

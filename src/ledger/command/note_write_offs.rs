@@ -43,6 +43,7 @@ impl Handler for NoteWriteOffs {
             let Some(home) = &mut item.record.home else { return Answer::Noted };
             let region = region.map(|name| (*name).to_owned());
             home.shift_total(TotalDelta { raise: known, lower: note.units, region });
+            // This command is as old as `Rule::LoweringFitsQuotas`.
             ledger.fit_quotas(key);
         }
         Answer::Noted

@@ -2,7 +2,8 @@
 //!
 //! [`Ledger::place`] has two steps. [`Ledger::check_place`] changes nothing, and returns either a
 //! [`PlacePlan`] or the final answer: a refusal, or the hold of a retry. [`Ledger::apply_plan`]
-//! then stores the hold.
+//! then stores the hold. A cart that brings its lines, as the usual order does, takes the same two
+//! steps in [`Ledger::place_whole`].
 //!
 //! A hold is *due* if its deadline has passed but it still has its units. A *sweep* expires it,
 //! which frees them. A record's *parts* are its optional fields, such as its seats.
@@ -390,7 +391,7 @@ impl Ledger {
             Err(answer) => return *answer,
         };
 
-        // The repeat of an order may only begin its payment, which needs no new hold.
+        // An order that is placed in steps comes here. Its repeat may only begin the payment.
         if let Some(answer) = self.begin_payment(&plan) {
             return answer;
         }
@@ -474,7 +475,8 @@ impl Ledger {
         }
         // An unfinished cart or line is not forgotten, which may move that timer.
         let hour = self.context.now.0 / HOUR_MS;
-        self.schedule_after_cart((location.bucket, hour), false);
+        let is_finished = false;
+        self.schedule_after_cart(location.bucket, hour, is_finished);
         if let Some(OrderRepeat::Renews(expired)) = plan.repeat {
             let renewed = RecordAddress { bucket: location.bucket, slot: location.slot, sequence };
             self.finish_renewal(expired, renewed);

@@ -39,13 +39,13 @@ const PARCELS: [ReturnOptions; 2] = [
     ReturnOptions { write_off: false, lines: false, after_shipment: true },
 ];
 
-/// The shipped units that a line gives back, and its new parts.
+/// The shipped units that a line gives back, and its new record parts.
 struct ParcelReturn {
     units: u64,
     parts: Option<OwnedParts>,
 }
 
-/// The unshipped units that a line gives back, and its new parts.
+/// The unshipped units that a line gives back, and its new record parts.
 struct UnshippedReturn {
     totals: ReturnTotals,
     parts: Option<OwnedParts>,
@@ -179,11 +179,11 @@ impl ReturnLine {
         if follows { totals } else { ReturnTotals::of(totals.units(), false) }
     }
 
-    /// Returns the parts with which a distant bundle asks its lines again. Its order's parcel has
-    /// brought back the units that they had kept.
+    /// Returns the record parts with which a distant bundle asks its lines again. Its order's
+    /// parcel has brought back the units that they had kept.
     fn reopened(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<OwnedParts> {
         let is_distant = hold.item.record.home.is_none();
-        if !is_distant || !ledger.follows(Rule::ParcelTakesBackPartsOfBundle) {
+        if !is_distant || !ledger.follows(Rule::ParcelReopensDistantBundle) {
             return None;
         }
         let debt: ReturnDebt = hold.record.parts.get()?;
@@ -201,7 +201,7 @@ impl ReturnLine {
         is_due.then(|| ledger.plan_shipment(hold, shipped))
     }
 
-    /// Returns the shipped units that a part gives back with these options, and its new parts.
+    /// Returns the shipped units that a bundle's part gives back with these options.
     fn parcel_of(
         &self,
         hold: &HoldRef<'_>,
@@ -223,7 +223,7 @@ impl ReturnLine {
         Some(ParcelReturn { units, parts })
     }
 
-    /// Returns the unshipped units that a line gives back and its new parts, if either changes.
+    /// Returns the unshipped units that a line gives back and its record parts, if either changes.
     fn change_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<UnshippedReturn> {
         let record = hold.record;
         if record.status != RecordStatus::Sold {

@@ -99,7 +99,7 @@ impl Ship {
         if self.shipped.is_some() {
             return false;
         }
-        if !ledger.follows(Rule::DistantLinesActAtOnce) && !order.acts_at_once(ledger) {
+        if !ledger.follows(Rule::OrderDecidesForDistantLines) && !order.acts_at_once(ledger) {
             return false;
         }
         !(self.is_alone() && order.has_distant_lines(ledger))

@@ -136,9 +136,9 @@ rules! {
         EventsOmitUsualFacts,
     }
     since 9 {
-        /// Before, an order with a line on another shard was shipped and returned line by line, and
-        /// could not be changed.
-        DistantLinesActAtOnce,
+        /// Before, an order with an item on several shards was shipped and returned line by line,
+        /// and could not be changed.
+        OrderDecidesForDistantLines,
         /// Before, an order did not learn that a line on another shard had shipped.
         DistantShipmentTellsOrder,
         /// Before, `hold_for_payment_ms` applied only if all lines were local.
@@ -148,35 +148,37 @@ rules! {
         UnshippableDistantLineIsDone,
         /// Before, history dropped a bundle whose cart or order is on another shard.
         DistantBundleIsFiledAlone,
-        /// Before, no line of an item with regions was local.
+        /// Before, an order that cannot take the steps refused an uncollapsed item with regions,
+        /// even if bucket 0 was the only bucket of the line's region.
         FirstBucketsRegionIsLocal,
         /// Before, an exchanged line only named its successor.
         ExchangeCountsUnits,
         /// Before, the unshipped line of a deleted item left no note in its order.
         ErasedLineTellsOrder,
-        /// Before, a parcel left the shipped parts of a bundle sold, if the bundle itself never
-        /// ships.
-        ParcelTakesBackPartsOfBundle,
-        /// Before, a part that never ships was shipped with a parcel, and then came back.
-        UnsentPartOnlyComesBack,
+        /// Before, a bundle on another shard did not ask its parts again after its order's parcel
+        /// had come back.
+        ParcelReopensDistantBundle,
+        /// Before, a bundle that never ships left its shipped parts sold after a parcel's return,
+        /// and a part that never ships counted as shipped when it came back.
+        UnsentUnitsFollowParcel,
         /// Before, a return on an item of several buckets had to restock.
         SpreadItemMayWriteOff,
-        /// Before, a joint adjustment refused every item of several buckets.
+        /// Before, a joint adjustment refused an item of several buckets unless it was collapsed.
         JointAdjustmentMayRaiseSpreadItem,
-        /// Before, the quotas stayed as they were when the total fell.
+        /// Before, a spread item's quotas and floors could exceed its lowered total.
         LoweringFitsQuotas,
     }
     since 10 {
-        /// Before, a region's only bucket made a line local only if it was bucket 0, and if the
-        /// order could not take the steps.
-        HomeRegionsAreLocal,
+        /// Before, a region's only bucket made a line local only if it was bucket 0 and the
+        /// order could not take the steps; that also limited exchanges and late payments.
+        RegionOnHomeShardIsLocal,
         /// Before, `from` ignored the units that a region could borrow.
         ChoiceCountsBorrowableUnits,
         /// Before, a final change stored a dry bucket's refusal, even if the bucket could borrow.
         FinalChangeBorrowsFirst,
-        /// Before, a change of quotas was only stored.
+        /// Before, a change of quotas did not make the leader distribute the stock again.
         MovedQuotasAskForDistribution,
-        /// Before, a collapsed item's shelf lacked the unshipped units of its dormant buckets.
+        /// Before, the unshipped units of dormant buckets on the home shard counted as shipped.
         ShelfCountsDormantBuckets,
     }
 }

@@ -22,7 +22,7 @@ pub struct SpreadChanges {
 impl SpreadChanges {
     /// Notes a changed bucket. Call this before the running totals count it.
     pub(crate) fn note_bucket(&mut self, bucket: &Bucket, item: &StoredItem) {
-        if !item.is_whole() {
+        if !item.sells_from_one_bucket() {
             self.buckets.entry(bucket.key).or_default().get_or_insert(bucket.counted_given());
         }
     }

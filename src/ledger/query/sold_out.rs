@@ -48,7 +48,8 @@ impl Ledger {
         } else {
             (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
         };
-        let empty = item.is_whole() && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
+        let empty = item.sells_from_one_bucket()
+            && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
         (empty || closed || paused.is_some()).then(|| SoldOutItem {
             item: item.record.name.item.clone(),
             number: key.item,

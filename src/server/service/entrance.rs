@@ -98,9 +98,9 @@ impl Service {
     ///
     /// 1. Add what this node knows from the dormant buckets of a collapsed item.
     /// 2. Answer from this node's memory. Most requests for a sold-out item end here, without
-    ///    leaving this thread.
+    ///    leaving this thread. A placement at a dry bucket may wait for stock.
     /// 3. Find the shard, after learning the layouts that this node lacks.
-    /// 4. Answer a local read from this node's replica and its history.
+    /// 4. Answer a local read that step 2 has left, because it needs the history or a layout.
     /// 5. Ask the shard's leader, on this node or another.
     #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, request: Request) -> Reply {

@@ -54,7 +54,8 @@ impl ShardHandle {
     /// Returns whether a command is a placement whose check here may save work.
     #[inline]
     fn is_worth_checking(&self, command: &PackedCommand) -> bool {
-        // Looking up named units costs too much to do it here and in the gate for every grant.
+        // Options, such as lines or seats, cost too much to check here and in the gate for every
+        // grant. `leads` also needs a fresh quorum, unlike `is_leader`.
         if command.has_options() && self.meter.expects_grant() && self.leads() {
             return false;
         }

@@ -52,7 +52,7 @@ impl StoredItem {
     }
 
     /// Returns whether bucket 0 takes all new holds.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn sells_from_one_bucket(&self) -> bool {
         self.record.layout.len() == 1 || self.is_collapsed()
     }
 

@@ -386,7 +386,9 @@ impl Ledger {
         let scopes = lines.flat_map(|line| line.scopes(order.name.tenant, order.buyer));
         let mut sales = Vec::new();
         for scope in scopes {
-            let region = if self.follows(Rule::HomeRegionsAreLocal) { scope.region } else { None };
+            // Before this rule, sales were looked for only in the default region.
+            let region =
+                if self.follows(Rule::RegionOnHomeShardIsLocal) { scope.region } else { None };
             let scope = ScopeRef { key: order.key, region, ..scope };
             if let Ok(Some(hold)) = self.hold_of_key(scope)
                 && self.full_view(&hold).is_separate_sale()

@@ -136,7 +136,7 @@ impl Ledger {
     /// Returns whether an item that allows a deficit has `units` only if some of its holds end.
     #[doc(hidden)]
     pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
-        if !self.live_item(item).is_some_and(StoredItem::is_whole) {
+        if !self.live_item(item).is_some_and(StoredItem::sells_from_one_bucket) {
             return false;
         }
         let Some(bucket) = self.buckets.get(&first_bucket(item)) else { return false };

@@ -82,7 +82,7 @@ impl Ledger {
 
     /// Returns whether a hold can have [`Unsent`] units.
     pub(crate) fn follows_parcels(&self, record: &HoldRecord<'_>) -> bool {
-        !record.ships() && record.is_bundled() && self.follows(Rule::UnsentPartOnlyComesBack)
+        !record.ships() && record.is_bundled() && self.follows(Rule::UnsentUnitsFollowParcel)
     }
 
     /// Refuses unless a sold hold can give back `units` in this way.

@@ -128,7 +128,7 @@ impl Ledger {
     /// Updates a bucket's timer after a live record of `hour` has become unfinished, or finished.
     /// That matters only for the first or the last such record, and only in the oldest hour.
     #[inline]
-    pub(crate) fn schedule_after_cart(&mut self, (key, hour): (BucketRef, u64), is_finished: bool) {
+    pub(crate) fn schedule_after_cart(&mut self, key: BucketRef, hour: u64, is_finished: bool) {
         let unfinished = || self.context.carts.unfinished.get(&(key, hour)).copied().unwrap_or(0);
         let oldest = self.buckets.get(&key).and_then(|it| it.holds.generations.first_key());
         if oldest.is_none_or(|oldest| *oldest >= hour) && unfinished() == u64::from(!is_finished) {

@@ -5,8 +5,8 @@
 //! applies the entry, after the key and the cart's own item.
 //!
 //! A line's item may also be collapsed, or have regions if the line's own has one bucket, on the
-//! item's home shard. Before [`Rule::HomeRegionsAreLocal`] that had to be bucket 0, and held only
-//! for an order that cannot take the steps.
+//! item's home shard. Before [`Rule::RegionOnHomeShardIsLocal`] that had to be bucket 0, and held
+//! only for an order that cannot take the steps.
 //!
 //! Such a line takes only its own bucket's units. If they are too few, the leader borrows
 //! (`shop/lack.rs`) and proposes the command again.
@@ -40,7 +40,7 @@ impl Distance {
             Distance::OpenWishes => "is in several lines, and not all name their `units`",
         };
         let or = if matches!(self, Distance::Spread) { ", or collapse the item" } else { "" };
-        let rule = if field == "from" && ledger.follows(Rule::HomeRegionsAreLocal) {
+        let rule = if field == "from" && ledger.follows(Rule::RegionOnHomeShardIsLocal) {
             format!(
                 "cannot choose `{item}`, which {cause}. Name it with `item`, in a new order of its \
                  own{or}"
@@ -121,7 +121,7 @@ impl LocalItems<'_> {
         if item.is_collapsed() {
             return true;
         }
-        if !self.has_no_steps && !self.ledger.follows(Rule::HomeRegionsAreLocal) {
+        if !self.has_no_steps && !self.ledger.follows(Rule::RegionOnHomeShardIsLocal) {
             return false;
         }
         let region = item.region(region).map(|region| region.ordinal).unwrap_or_default();
@@ -160,7 +160,7 @@ impl StoredItem {
     /// Returns the bucket of a local line in this region.
     #[inline]
     pub(crate) fn bucket_of_line(&self, key: ItemRef, region: Option<&str>) -> BucketRef {
-        if self.is_whole() {
+        if self.sells_from_one_bucket() {
             return first_bucket(key);
         }
         let first = self.region(region).and_then(|region| self.first_of(region.ordinal));
@@ -171,7 +171,7 @@ impl StoredItem {
 impl Ledger {
     /// Returns whether one bucket on the item's home shard takes all new holds of a region.
     pub(crate) fn sells_at_home(&self, item: &StoredItem, region: RegionOrdinal) -> bool {
-        if item.is_whole() {
+        if item.sells_from_one_bucket() {
             return true;
         }
         let mut buckets = item.record.layout.iter().filter(|bucket| bucket.region == region);
@@ -179,7 +179,7 @@ impl Ledger {
         if buckets.next().is_some() {
             return false;
         }
-        if !self.follows(Rule::HomeRegionsAreLocal) {
+        if !self.follows(Rule::RegionOnHomeShardIsLocal) {
             return self.follows(Rule::FirstBucketsRegionIsLocal) && only.bucket == BucketId(0);
         }
         item.record.home.is_some() && only.shard == self.context.shard

@@ -108,7 +108,7 @@ impl Command {
 impl OrderRef<'_> {
     /// Returns whether the order is paid, and its commands must carry some of its lines.
     pub(crate) fn has_distant_lines(self, ledger: &Ledger) -> bool {
-        if !ledger.follows(Rule::DistantLinesActAtOnce) {
+        if !ledger.follows(Rule::OrderDecidesForDistantLines) {
             return false;
         }
         let record = &self.head.record;

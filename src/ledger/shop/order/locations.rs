@@ -95,7 +95,10 @@ impl Ledger {
                 return Err(refusal.of_line(number, item));
             };
             let is_dry = matches!(prospect, Prospect::TooFewUnits { .. });
-            if is_dry && !stored.is_whole() && self.can_borrow(bucket, line.quantity, order) {
+            if is_dry
+                && !stored.sells_from_one_bucket()
+                && self.can_borrow(bucket, line.quantity, order)
+            {
                 return Err(refusal.of_line(number, item));
             }
             if best_prospect.is_none_or(|best| prospect > best) {

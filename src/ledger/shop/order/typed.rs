@@ -182,12 +182,13 @@ impl OrderRef<'_> {
             && ledger.items_of_local_lines(record).all(is_only_here)
     }
 
-    /// Returns whether one command changes or returns all lines.
+    /// Returns whether the order's own command decides a change or return for all its lines. Lines
+    /// on other shards then follow (`distant.rs`).
     pub(crate) fn acts_at_once(self, ledger: &Ledger) -> bool {
         if !ledger.follows(Rule::LocalOrderActsAtOnce) {
             return false;
         }
-        if !ledger.follows(Rule::DistantLinesActAtOnce) {
+        if !ledger.follows(Rule::OrderDecidesForDistantLines) {
             // A spread item prevents it, unless the order was changed before.
             return self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger);
         }

@@ -57,8 +57,8 @@ enum LineShipment {
 
 impl Gateway {
     /// Ships an order with distant lines and a `unit_count`, on a shard that does not yet follow
-    /// `Rule::DistantLinesActAtOnce`. The lines are read before the shipment, and again after it,
-    /// when none can be cancelled any more.
+    /// `Rule::OrderDecidesForDistantLines`. The lines are read before the shipment, and again after
+    /// it, when none can be cancelled any more.
     pub(crate) async fn ship_counted(&self, reply: &mut Reply, ship: &Ship, deadline: Instant) {
         let Outcome::Answered(Answer::Refused(Refusal::NotCompared { hold })) = &reply.outcome
         else {

@@ -255,7 +255,7 @@ impl Twins {
         }
         let dry = Refusal::InsufficientStock { available: 0 };
         self.agree(name, |it| {
-            (it.follows(Rule::HomeRegionsAreLocal), it.lack_of_placement(places[0], &dry))
+            (it.follows(Rule::RegionOnHomeShardIsLocal), it.lack_of_placement(places[0], &dry))
         });
         let line = places[0].owned();
         self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
