@@ -48,6 +48,8 @@ async fn unfinished_confirm_above_the_limit_loses_its_connection() {
     let fleet = Fleet::start(plan.set("http.body_timeout_ms", 600_000)).await;
     let head = "POST /v1/orders/o/confirm HTTP/1.1\r\nhost: localhost\r\nidempotency-key: k\r\n\
                 content-type: application/json\r\ncontent-length: 2\r\n\r\n";
+    // A connection of the founding makes room only after it has been idle for a moment.
+    pass(Duration::from_millis(300)).await;
     let mut callers = JoinSet::new();
     for _ in 0..17 {
         let mut stream = TcpStream::connect(fleet.http(1)).await.expect("it listens");
