@@ -2,10 +2,12 @@
 
 use std::net::SocketAddr;
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 
+use super::SOON;
 use super::addresses::node_address;
 
 /// Carries connections to a port, on its own thread: a test blocks its thread while a command runs.
@@ -27,7 +29,7 @@ impl Relay {
 
     /// Listens at the relay's address.
     pub(crate) fn open(&mut self) {
-        let listener = std::net::TcpListener::bind(self.address).expect("the port is free");
+        let listener = bind(self.address);
         listener.set_nonblocking(true).expect("a socket of ours");
         let (stop, stopped) = oneshot::channel();
         let target = self.target;
@@ -46,6 +48,18 @@ impl Relay {
         let (stop, thread) = self.running.take().expect("the relay is open");
         drop(stop);
         thread.join().expect("the relay ends");
+    }
+}
+
+/// A process that another test is just starting shares the port's last socket until its `exec`.
+fn bind(address: SocketAddr) -> std::net::TcpListener {
+    let deadline = Instant::now() + SOON;
+    loop {
+        match std::net::TcpListener::bind(address) {
+            Ok(listener) => return listener,
+            Err(error) => assert!(Instant::now() < deadline, "{address} stays in use: {error}"),
+        }
+        std::thread::yield_now();
     }
 }
 
