@@ -22,6 +22,7 @@
 //! | 8 | lasting verdicts, renewals, deadlines of payments, whole orders, history |
 //! | 9 | counts of exchanged units, notes of erased lines, parcels with lines that never ship |
 //! | 10 | local regions, moved quotas, protected deliveries, counts of a collapsed item's sales |
+//! | 11 | counts of local regions, regions in joint adjustments |
 
 use std::fmt;
 
@@ -38,7 +39,7 @@ impl SchemaVersion {
     /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(10);
+    pub const NEWEST: SchemaVersion = SchemaVersion(11);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
@@ -74,6 +75,9 @@ impl SchemaVersion {
     /// The first in which a line is local in any region whose only bucket is on the home shard.
     #[doc(hidden)]
     pub const TENTH: SchemaVersion = SchemaVersion(10);
+    /// The first in which the regions of one shard share a shelf.
+    #[doc(hidden)]
+    pub const ELEVENTH: SchemaVersion = SchemaVersion(11);
 
     /// Returns the message for a feature `what` that needs a newer version than this active one.
     /// `since` describes the consequence of using the feature too early.

@@ -181,6 +181,11 @@ rules! {
         /// Before, the unshipped units of dormant buckets on the home shard counted as shipped.
         ShelfCountsDormantBuckets,
     }
+    since 11 {
+        /// Before, buckets on one shard borrowed and filled floors only by later entries, and their
+        /// item had no shelf until its collapse.
+        LocalBucketsArePooled,
+    }
 }
 
 #[doc(hidden)]

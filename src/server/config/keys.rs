@@ -133,7 +133,7 @@ keys! {
         /// The newest schema version that this node reads and writes. A lower value makes the node
         /// act like an older build, for drills or to keep a rollback possible: `holdfast cluster
         /// upgrade` is refused while any node sets one.
-        schema_max: u16 = 10, integer(1, 10);
+        schema_max: u16 = 11, integer(1, 11);
     }
 
     /// The listener for services and operators.

@@ -8,7 +8,7 @@ use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u64 = 10;
+const NEWEST: u64 = 11;
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 
 /// Waits until every running node says that the cluster writes this version.

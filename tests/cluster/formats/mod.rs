@@ -28,7 +28,7 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_fo
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-pub(crate) const NEWEST: u16 = 10;
+pub(crate) const NEWEST: u16 = 11;
 /// The data directories of one shard.
 pub(crate) const SAMPLES: [&str; 12] =
     ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9", "v10"];
