@@ -57,6 +57,8 @@ pub(super) struct LedgerContext {
     /// Items by the moment at which their sale opens or closes next.
     pub(super) window_events: BTreeSet<(u64, ItemRef)>,
     pub(super) waiting: WaitLists,
+    /// Pooled items that have changed since they were last balanced. Empty between entries.
+    pub(super) changed_pools: Vec<ItemRef>,
     /// Buckets that this entry has changed.
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
@@ -115,6 +117,7 @@ impl LedgerContext {
             paused_items: PausedItems::default(),
             window_events: BTreeSet::new(),
             waiting: WaitLists::default(),
+            changed_pools: Vec::new(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
             retains_sales_alone: false,
@@ -131,6 +134,12 @@ impl LedgerContext {
             #[cfg(test)]
             one_by_one: false,
             scratch: Vec::new(),
+        }
+    }
+
+    pub(super) fn note_changed_pool(&mut self, key: ItemRef) {
+        if self.changed_pools.last() != Some(&key) {
+            self.changed_pools.push(key);
         }
     }
 

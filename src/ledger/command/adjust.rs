@@ -77,6 +77,13 @@ impl Change {
         move_of(&self).map_or(SchemaVersion::FIRST, |_| SchemaVersion::MOVE_BY_HAND)
     }
 
+    fn region(self) -> Option<RegionOrdinal> {
+        let (Change::RaiseIn { region, .. } | Change::LowerIn { region, .. }) = self else {
+            return None;
+        };
+        Some(region)
+    }
+
     /// Returns the units of a negative `delta`.
     fn removed(self) -> Option<u64> {
         let (Change::Lower(units) | Change::LowerIn { units, .. }) = self else { return None };
@@ -87,7 +94,7 @@ impl Change {
 pub(crate) enum AdjustPlan {
     Total { item: ItemRef, delta: TotalDelta, demand: Demand },
     Protected { item: ItemRef, delta: TotalDelta, protected: ProtectedUnits },
-    Shelf(ShelfChange),
+    Shelf { change: ShelfChange, protected: Option<ProtectedUnits> },
     Claim,
     Move(SendStock, SendPlan),
 }
@@ -97,7 +104,7 @@ impl AdjustPlan {
         match self {
             AdjustPlan::Total { demand, .. } => *demand,
             AdjustPlan::Move(_, plan) => plan.demand,
-            AdjustPlan::Protected { .. } | AdjustPlan::Shelf(_) | AdjustPlan::Claim => {
+            AdjustPlan::Protected { .. } | AdjustPlan::Shelf { .. } | AdjustPlan::Claim => {
                 Demand::default()
             }
         }
@@ -155,8 +162,14 @@ impl Handler for Adjust {
     }
 
     fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if let AdjustPlan::Total { item, delta, .. } = &plan
+            && ledger.has_pool(*item)
+            && ledger.sweep_pool(*item, delta.lower)
+        {
+            return Self::execute(adjust, ledger);
+        }
         match plan {
-            AdjustPlan::Total { .. } | AdjustPlan::Protected { .. } | AdjustPlan::Shelf(_) => {
+            AdjustPlan::Total { .. } | AdjustPlan::Protected { .. } | AdjustPlan::Shelf { .. } => {
                 match ledger.change_stock(adjust, plan, MovementKind::Delta) {
                     Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
                     None => Answer::Noted,
@@ -186,18 +199,22 @@ impl Ledger {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         self.check_adjustment_key(key, item, adjust)?;
         self.check_counted(key)?;
-        if let Some(protection) = adjust.protect {
-            let protected = self.plan_protection(key, adjust.change, protection)?;
-            let (delta, _) = self.check_total_change(key, item, home, adjust.change)?;
-            return Ok(AdjustPlan::Protected { item: key, delta, protected });
-        }
+        let protected = match adjust.protect {
+            Some(protection) => Some(self.plan_protection(key, adjust.change, protection)?),
+            None => None,
+        };
         if let Some(bucket) = self.tracked(key) {
             if adjust.only_free
                 && let Some(needed) = adjust.change.removed()
             {
-                check_free(bucket, needed, self.context.now)?;
+                self.check_free(bucket, needed)?;
             }
-            return shelf_change(adjust.change, key, item, bucket).map(AdjustPlan::Shelf);
+            let change = shelf_change(adjust.change, key, item, bucket)?;
+            return Ok(AdjustPlan::Shelf { change, protected });
+        }
+        if let Some(protected) = protected {
+            let (delta, _) = self.check_total_change(key, item, home, adjust.change)?;
+            return Ok(AdjustPlan::Protected { item: key, delta, protected });
         }
         if let Change::Set { .. } = adjust.change {
             // An old total would replace the units that were sent.
@@ -215,9 +232,12 @@ impl Ledger {
         home: &HomeRecord,
         change: Change,
     ) -> Checked<(TotalDelta, Demand)> {
-        let TotalDelta { raise, lower, region } = total_delta(change, item, home)?;
+        let is_pooled = self.has_pool(key);
+        let delta =
+            if is_pooled { resolve(change, item, home)? } else { total_delta(change, item, home)? };
+        let TotalDelta { raise, lower, .. } = delta;
         if lower > 0 {
-            if !item.sells_from_one_bucket() {
+            if !item.sells_from_one_bucket() && !is_pooled {
                 return refuse(Refusal::LowerInSteps);
             }
             self.check_idle(home)?;
@@ -231,6 +251,10 @@ impl Ledger {
         let Some(raised) = raised else { return infeasible("delta", Obstacle::LargestTotal) };
         if stock.received().checked_add(raise).is_none() {
             return infeasible("delta", Obstacle::LargestTotal);
+        }
+        if is_pooled && lower > 0 {
+            let demand = self.check_loss_in_pool(bucket, item, &delta)?;
+            return Ok((delta, demand));
         }
         // A bucket that accepted units that were never sent can exceed the item's total.
         let taken = bucket.live(now).saturating_add(stock.sold());
@@ -246,7 +270,38 @@ impl Ledger {
         }
         let demand = Demand { bucket: Some(bucket.key), quantity: lower, free, buyer: None };
         let demand = if lower > 0 { demand } else { Demand::default() };
-        Ok((TotalDelta { raise, lower, region }, demand))
+        Ok((delta, demand))
+    }
+
+    /// Checks a removal from a pool. A named region loses only units that it could buy.
+    fn check_loss_in_pool(
+        &self,
+        first: &Bucket,
+        item: &StoredItem,
+        delta: &TotalDelta,
+    ) -> Checked<Demand> {
+        let key = first.key.item_ref();
+        let named = delta.region.as_deref();
+        let free = match named.and_then(|_| self.pooled_bucket_of(key, item, named)) {
+            Some(own) => self.buyable_in(own),
+            None => self.on_sale_with(first),
+        };
+        self.check_removal(first, delta.lower, free)?;
+        Ok(Demand { bucket: Some(first.key), quantity: delta.lower, free, buyer: None })
+    }
+
+    /// Refuses to take more units from a tracked item than lie on its shelf and are available.
+    fn check_free(&self, first: &Bucket, needed: u64) -> Checked<()> {
+        self.check_removal(first, needed, self.free_on_shelf(first))
+    }
+
+    fn check_removal(&self, first: &Bucket, needed: u64, available: u64) -> Checked<()> {
+        if needed <= available {
+            return Ok(());
+        }
+        let shelf = self.shelf_view(first);
+        let held = shelf.live(self.now().0);
+        refuse(Refusal::StockCommitted { needed, available, held, sold: shelf.sold() })
     }
 
     /// Carries out a plan without leaving a receipt. Returns `None` for a manual transfer.
@@ -270,8 +325,12 @@ impl Ledger {
                 self.protect(key, protected);
                 Some((key, effect))
             }
-            AdjustPlan::Shelf(change) => {
-                Some((change.item, self.adjust_shelf(adjust, change, cause)))
+            AdjustPlan::Shelf { change, protected } => {
+                let effect = self.adjust_shelf(adjust, change, cause);
+                if let Some(protected) = protected {
+                    self.protect(change.item, protected);
+                }
+                Some((change.item, effect))
             }
             AdjustPlan::Claim | AdjustPlan::Move(..) => None,
         }
@@ -284,13 +343,16 @@ impl Ledger {
         cause: MovementKind,
     ) -> StockEffect {
         let before = self.tracked(change.item).map_or(0, Bucket::wanted);
+        let elsewhere = self.tracked(change.item).map_or(0, |it| it.stock.units_elsewhere());
         let is_no_op = before == change.wanted;
         if !is_no_op {
+            if change.region.is_some() {
+                self.note_moved_quotas(change.item);
+            }
             self.set_shelf(change);
             let units = change.wanted.saturating_sub(before);
             self.note_adjustment(change.item, cause, units, &adjust.reason);
         }
-        let elsewhere = self.tracked(change.item).map_or(0, |it| it.stock.units_elsewhere());
         StockEffect { total_before: elsewhere.checked_add_signed(before), is_no_op }
     }
 
@@ -348,17 +410,6 @@ impl Ledger {
     }
 }
 
-/// Refuses to take more units from a tracked item than lie on its shelf and are available.
-fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> {
-    let available = bucket.free_on_shelf(now);
-    let held = bucket.live(now);
-    let sold = bucket.stock.sold();
-    if needed > available {
-        return refuse(Refusal::StockCommitted { needed, available, held, sold });
-    }
-    Ok(())
-}
-
 /// Resolves a change of a tracked item's wanted total. Holds never stand in its way.
 fn shelf_change(
     change: Change,
@@ -366,12 +417,14 @@ fn shelf_change(
     item: &StoredItem,
     bucket: &Bucket,
 ) -> Checked<ShelfChange> {
-    let (field, wanted) = match change {
-        Change::RaiseIn { region, .. } | Change::LowerIn { region, .. }
-            if item.region_of(region).is_none() =>
-        {
-            return refuse(Refusal::RegionNotFound);
+    let region = change.region();
+    if let Some(ordinal) = region {
+        let Some(region) = item.region_of(ordinal) else { return refuse(Refusal::RegionNotFound) };
+        if region.closed && !item.sells_from_one_bucket() {
+            return infeasible("region", Obstacle::ClosedRegion);
         }
+    }
+    let (field, wanted) = match change {
         Change::Raise(units) | Change::RaiseIn { units, .. } => {
             ("delta", bucket.wanted().saturating_add_unsigned(units))
         }
@@ -384,7 +437,7 @@ fn shelf_change(
         }
         Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
     };
-    let change = ShelfChange { item: key, wanted, allowance: bucket.shelf_allowance() };
+    let change = ShelfChange { item: key, wanted, allowance: bucket.shelf_allowance(), region };
     bucket.check_shelf(field, change)?;
     Ok(change)
 }
@@ -400,47 +453,45 @@ impl TotalDelta {
     }
 }
 
-/// Resolves a change of the total. The quota of a sole region follows the total. With several
-/// regions, only a named region's quota changes. Quotas never sum to more than the total.
+/// Resolves a change of the total, and refuses one that the quotas leave no room for.
 pub(crate) fn total_delta(
     change: Change,
     item: &StoredItem,
     home: &HomeRecord,
 ) -> Checked<TotalDelta> {
-    let sole_region = if home.plans.len() == 1 { home.plans.keys().next().cloned() } else { None };
-    let (raise, lower, ordinal) = match change {
-        Change::Raise(units) => (units, 0, None),
-        Change::Lower(units) => (0, units, None),
-        Change::RaiseIn { units, region } => (units, 0, Some(region)),
-        Change::LowerIn { units, region } => (0, units, Some(region)),
+    let delta = resolve(change, item, home)?;
+    let of_region = delta.region.as_ref().and_then(|region| home.plans.get(region));
+    // The total must still cover the quotas, and the region's quota its floor.
+    let spare = match of_region {
+        Some(plan) if change.region().is_some() => plan.quota_above_floor(),
+        Some(_) => u64::MAX,
+        None => home.total.saturating_sub(sum_of_quotas(home.plans.values())),
+    };
+    if delta.lower > spare && !item.is_collapsed() {
+        return infeasible("delta", Obstacle::Quotas);
+    }
+    Ok(delta)
+}
+
+/// Resolves a change of the total. The quota of a sole region follows the total. With several
+/// regions, only a named region's quota does.
+fn resolve(change: Change, item: &StoredItem, home: &HomeRecord) -> Checked<TotalDelta> {
+    let (raise, lower) = match change {
+        Change::Raise(units) | Change::RaiseIn { units, .. } => (units, 0),
+        Change::Lower(units) | Change::LowerIn { units, .. } => (0, units),
         Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
         Change::Set { total, if_revision } => {
             check_revision(if_revision, item.record.revision)?;
-            (total.saturating_sub(home.total), home.total.saturating_sub(total), None)
+            (total.saturating_sub(home.total), home.total.saturating_sub(total))
         }
     };
-    let region = match ordinal {
-        None => sole_region,
-        Some(ordinal) => {
-            let Some(region) = item.region_of(ordinal) else {
-                return refuse(Refusal::RegionNotFound);
-            };
-            if region.closed {
-                return infeasible("region", Obstacle::ClosedRegion);
-            }
-            Some((*region.name).to_owned())
-        }
+    let Some(ordinal) = change.region() else {
+        let region = if home.plans.len() == 1 { home.plans.keys().next().cloned() } else { None };
+        return Ok(TotalDelta { raise, lower, region });
     };
-    let quotas = sum_of_quotas(home.plans.values());
-    let of_region = region.as_ref().and_then(|region| home.plans.get(region));
-    // The total must still cover the quotas, and the region's quota its floor.
-    let spare = match of_region {
-        Some(plan) if ordinal.is_some() => plan.quota_above_floor(),
-        Some(_) => u64::MAX,
-        None => home.total.saturating_sub(quotas),
-    };
-    if lower > spare && !item.is_collapsed() {
-        return infeasible("delta", Obstacle::Quotas);
+    let Some(region) = item.region_of(ordinal) else { return refuse(Refusal::RegionNotFound) };
+    if region.closed {
+        return infeasible("region", Obstacle::ClosedRegion);
     }
-    Ok(TotalDelta { raise, lower, region })
+    Ok(TotalDelta { raise, lower, region: Some((*region.name).to_owned()) })
 }

@@ -138,7 +138,7 @@ impl AdjustMany {
         let rule =
             "must have one bucket: adjust a spread item by a call of its own, or collapse it";
         let (_, stored) = ledger.item_at_home(&name)?;
-        if !stored.sells_from_one_bucket() {
+        if !stored.sells_from_one_bucket() && !ledger.is_pooled(name.borrowed()) {
             let may_raise = ledger.follows(Rule::JointAdjustmentMayRaiseSpreadItem);
             require(may_raise && *delta > 0, "item", rule)?;
         }
@@ -152,7 +152,7 @@ impl AdjustMany {
     fn answer(&self, ledger: &Ledger, replayed: bool) -> Answer {
         let figures = |change| {
             let (key, item) = ledger.named(self.name_of(change))?;
-            let available = ledger.buckets.get(&first_bucket(key))?.sellable(ledger.now().0);
+            let available = ledger.on_sale_with(ledger.buckets.get(&first_bucket(key))?);
             let total = item.record.home.as_ref()?.total;
             let revision = item.record.revision;
             Some(AdjustedFigures { total, available, revision })

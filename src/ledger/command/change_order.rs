@@ -4,7 +4,7 @@
 //! A *final* change stores its refusal. The receipt has no room for the cause, so a repeat shows
 //! the present one.
 //!
-//! A line at a dry bucket must borrow first. Its refusal is stored only once the node repeats the
+//! A line at a dry bucket that has no pool must borrow first. Its refusal is stored only once the node repeats the
 //! change with the finding that no other bucket can help.
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -215,7 +215,8 @@ impl ChangeOrder {
         }
         let Some(dry) = why.dry_line() else { return false };
         let item = ledger.named(NameRef { tenant: &self.tenant, item: &dry.item });
-        item.is_some_and(|(_, item)| item.record.layout.len() > 1) && self.exhausted != Some(dry)
+        let Some((key, item)) = item else { return false };
+        item.record.layout.len() > 1 && !ledger.has_pool(key) && self.exhausted != Some(dry)
     }
 
     /// Refuses an id that no later attempt can change, so that the refusal needs no receipt.

@@ -66,6 +66,15 @@ impl Handler for Confirm {
         if plan.grant.is_some() && ledger.head_at(plan.at).is_some() {
             return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
         }
+        let item = plan.at.bucket.item_ref();
+        if let Some(grant) = plan.grant
+            && ledger.has_pool(item)
+        {
+            if ledger.sweep_pool(item, grant.quantity) {
+                return Self::execute(confirm, ledger);
+            }
+            ledger.borrow(plan.at.bucket, grant.quantity);
+        }
         let note = confirm.reference.as_deref();
         if plan.is_cart
             && let Some(answer) = ledger.sell_with_lines(&plan, note)

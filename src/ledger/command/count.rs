@@ -77,18 +77,23 @@ impl Handler for Count {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         let bucket = ledger.live_bucket(first_bucket(key))?;
         let field = if report.counted.is_some() { "on_hand" } else { "allowance" };
-        require(
-            item.has_only(bucket) || item.is_collapsed(),
-            field,
-            "needs an item of one bucket: use `delta` or `set_total`, or collapse the item",
-        )?;
+        let rule = if ledger.follows(Rule::LocalBucketsArePooled) {
+            "needs an item on one shard: use `delta` or `set_total`, or collapse the item"
+        } else {
+            "needs an item of one bucket: use `delta` or `set_total`, or collapse the item"
+        };
+        require(item.has_only(bucket) || item.is_collapsed() || bucket.is_pooled, field, rule)?;
         require(bucket.hall.is_none(), field, "needs an item without sections: block units")?;
         ledger.check_not_linked(key, field)?;
         ledger.check_idle(home)?;
         check_revision(if_revision, item.record.revision)?;
         // The old sales of a ticket would keep its allowance waiting for ever.
+        let waits_for_dormant = item.is_collapsed() && (report.counted.is_some() || item.ships());
         let mut shipped_elsewhere = bucket.stock.units_elsewhere();
-        if item.is_collapsed() && (report.counted.is_some() || item.ships()) {
+        if bucket.is_pooled {
+            shipped_elsewhere =
+                ledger.shelf_view(bucket).shipped().saturating_sub(bucket.shipped());
+        } else if waits_for_dormant {
             shipped_elsewhere =
                 ledger.check_dormant_units(count, field, key)?.min(shipped_elsewhere);
         }
@@ -106,7 +111,7 @@ impl Handler for Count {
     fn apply(count: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         let CountPlan { change, receipt } = plan;
         let is_equal = receipt.is_equal;
-        if count.promised_elsewhere.is_some() {
+        if count.promised_elsewhere.is_some() || ledger.has_pool(change.item) {
             ledger.share_shelf(change.item);
         }
         if is_equal {
@@ -183,6 +188,7 @@ impl ShelfReport {
             }
         };
         let allowance = self.allowance.unwrap_or(bucket.shelf_allowance());
-        Ok(ShelfChange { item, wanted: real_units.saturating_add(allowance), allowance })
+        let wanted = real_units.saturating_add(allowance);
+        Ok(ShelfChange { item, wanted, allowance, region: None })
     }
 }

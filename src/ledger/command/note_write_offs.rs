@@ -42,9 +42,10 @@ impl Handler for NoteWriteOffs {
             let region = item.placement(note.from).map(|it| item.region_name(it.region));
             let Some(home) = &mut item.record.home else { return Answer::Noted };
             let region = region.map(|name| (*name).to_owned());
-            home.shift_total(TotalDelta { raise: known, lower: note.units, region });
+            let delta = TotalDelta { raise: known, lower: note.units, region };
+            home.shift_total(&delta);
             // This command is as old as `Rule::LoweringFitsQuotas`.
-            ledger.fit_quotas(key);
+            ledger.fit_quotas(key, delta.region.as_deref());
         }
         Answer::Noted
     }

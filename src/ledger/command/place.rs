@@ -386,6 +386,12 @@ impl Ledger {
             bucket.reclaim(u64::MAX, &mut self.context);
             checked = self.check_place(place, hashes);
         }
+        if let Ok(plan) = &checked
+            && plan.location.is_pooled
+            && self.sweep_pool(plan.location.item, plan.demand.quantity)
+        {
+            checked = self.check_place(place, hashes);
+        }
         let plan = match checked {
             Ok(plan) => plan,
             Err(answer) => return *answer,
@@ -425,6 +431,9 @@ impl Ledger {
         plan: &PlacePlan,
         complete_cart: Option<CompleteCart<'_>>,
     ) -> Option<InsertedHold> {
+        if plan.location.is_pooled && !plan.waits {
+            self.borrow(plan.location.bucket, place.quantity);
+        }
         let fits_extensions = self.follows(Rule::ExtensionsFitRecord);
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;

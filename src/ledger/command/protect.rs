@@ -2,7 +2,7 @@
 //!
 //! A floor counts held and sold units, so the region's floor rises to the units that it has taken,
 //! or to its old floor if that is more, plus the new ones. The new units are pledged to the
-//! region's first bucket (`stock/pledge.rs`), which is granted the floor.
+//! region's first bucket (`stock/pledge.rs`), which is granted the floor. A pool moves them at once.
 //!
 //! A region that has borrowed may need more quota than the delivery brings. It gets that from the
 //! quotas above the other regions' floors, which it has in effect sold already.
@@ -48,19 +48,27 @@ impl Ledger {
             return refuse(Refusal::RegionNotFound);
         };
 
+        // A pool that is short covers its promises first.
+        let first = self.live_bucket(first_bucket(key))?;
+        let excess = first.stock.excess();
+        let wanted_total = home.total.saturating_add(units).saturating_sub(excess);
+        let total = wanted_total.max(home.total.saturating_sub(self.shelf_view(first).available()));
+        let units = units.saturating_sub(excess.saturating_sub(first.stock.available()));
+
         let now = self.now().0;
         let here = self.buckets_of(key).filter(|bucket| bucket.region == ordinal);
         let taken_here = here.map(|bucket| bucket.live(now).saturating_add(bucket.stock.sold()));
         let taken = taken_here.fold(protection.taken_elsewhere, u64::saturating_add);
-        region.floor = region.floor.max(taken).saturating_add(units);
+        if units > 0 {
+            region.floor = region.floor.max(taken).saturating_add(units);
+        }
 
         let mut plans = home.plans.to_tree();
         if let Some(plan) = plans.get_mut(&region.name) {
             plan.floor = region.floor;
             plan.quota = plan.quota.saturating_add(units).max(plan.floor);
         }
-        let mut surplus =
-            sum_of_quotas(plans.values()).saturating_sub(home.total.saturating_add(units));
+        let mut surplus = sum_of_quotas(plans.values()).saturating_sub(total);
         for plan in plans.values_mut() {
             let given = surplus.min(plan.quota_above_floor());
             plan.shift_quota(0, given);
@@ -85,9 +93,12 @@ impl Ledger {
         let receiver = item.first_of(region.ordinal).map(|first| first.bucket);
         let layout = item.record.layout.clone();
         self.apply_layout(key, &[region], layout);
-        if let Some(receiver) = receiver.filter(|bucket| *bucket != BucketId(0))
-            && let Some(first) = self.buckets.get_mut(&first_bucket(key))
-        {
+        let Some(receiver) = receiver.filter(|bucket| *bucket != BucketId(0)) else { return };
+        let Some(first) = self.buckets.get_mut(&first_bucket(key)) else { return };
+        if first.is_pooled {
+            let units = units.min(first.stock.available());
+            self.lend(first_bucket(key), receiver, units);
+        } else {
             first.stock.pledge(receiver, units);
             self.move_from_first_bucket(key, receiver, units);
         }

@@ -78,12 +78,7 @@ impl Handler for SetLayout {
             if ledger.waiting_for(set.name.borrowed()).is_some() {
                 return invalid("regions", "cannot be added to an item with a waiting list");
             }
-            if ledger.tracked(key).is_some() {
-                let rule = "cannot be added to an item with `on_hand` or `allowance`";
-                return invalid("regions", rule);
-            }
-            ledger.check_not_linked(key, "regions")?;
-            ledger.check_no_deficit(key, "regions")?;
+            ledger.check_shelf_stays_whole(key, item, &added)?;
         }
         let shards = added.iter().flat_map(|new| new.shards.iter().copied());
         ledger.check_local_regions(item.settings(), "regions", shards)?;
@@ -104,6 +99,9 @@ impl Handler for SetLayout {
             }
         }
         ledger.apply_layout(plan.item, &plan.regions, plan.layout);
+        if ledger.has_pool(plan.item) && ledger.tracked(plan.item).is_some() {
+            ledger.share_shelf(plan.item);
+        }
         ledger.note_moved_quotas(plan.item);
         ledger.answer_item(plan.item, false, false)
     }
@@ -122,6 +120,32 @@ impl SetLayout {
 }
 
 impl Ledger {
+    /// Refuses new regions for a linked item, and regions on other shards for an item whose shelf
+    /// was counted or is short.
+    fn check_shelf_stays_whole(
+        &self,
+        key: ItemRef,
+        item: &StoredItem,
+        added: &[NewRegion],
+    ) -> Checked<()> {
+        let has_pools = self.follows(Rule::LocalBucketsArePooled);
+        let is_on_one_shard = item.record.layout.len() == 1 || self.has_pool(key);
+        let stays_here = added.iter().all(|new| new.shards == [self.context.shard]);
+        if has_pools && is_on_one_shard && stays_here {
+            return self.check_not_linked(key, "regions");
+        }
+        if self.tracked(key).is_some() {
+            let rule = if has_pools {
+                "must be local on an item with `on_hand` or `allowance`: set `local_regions` first"
+            } else {
+                "cannot be added to an item with `on_hand` or `allowance`"
+            };
+            return invalid("regions", rule);
+        }
+        self.check_not_linked(key, "regions")?;
+        self.check_no_deficit(key, "regions")
+    }
+
     /// Checks that a reduced quota covers the region's held and sold units on this shard. The
     /// proposer checks the other shards. Closing a region is always allowed.
     fn check_quota_covers_stock(

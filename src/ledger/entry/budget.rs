@@ -64,7 +64,11 @@ impl Ledger {
 
     /// Switches this shard to the rules of a newer version.
     fn switch_rules(&mut self, newer: SchemaVersion) {
+        let had_pools = self.follows(Rule::LocalBucketsArePooled);
         self.rules_version.update(&mut self.context, |version| *version = newer);
+        if self.follows(Rule::LocalBucketsArePooled) && !had_pools {
+            self.begin_pools();
+        }
         if self.follows(Rule::SalesAreRetainedAlone) && !self.context.retains_sales_alone {
             self.context.retains_sales_alone = true;
             self.begin_grace();

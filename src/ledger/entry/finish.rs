@@ -49,6 +49,7 @@ impl Ledger {
 
     /// Checks conservation and updates the digest for everything that the entry changed.
     pub(crate) fn finish_entry(&mut self) {
+        self.balance_pools();
         self.expect_next_entry();
         self.rank_noted_claims();
         let mut touched = std::mem::take(&mut self.context.touched_buckets);
@@ -74,7 +75,7 @@ impl Ledger {
     /// Checks a touched bucket, and updates the digest and the indexes that are derived from it.
     #[inline]
     fn finish_bucket(&mut self, key: BucketRef) {
-        self.end_covered_deficit(key);
+        self.end_deficit_of_lone_bucket(key);
         self.cover_claims(key);
         self.summarise_bucket(key);
         // A shipment, a return or the first count may have changed which sales must be kept.

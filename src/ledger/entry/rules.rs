@@ -185,6 +185,9 @@ rules! {
         /// Before, buckets on one shard borrowed and filled floors only by later entries, and their
         /// item had no shelf until its collapse.
         LocalBucketsArePooled,
+        /// Before, a lower total cut the last regions' quotas and floors, and a write-off its own
+        /// region's floor, even if other quotas were above their floors.
+        QuotasFallBeforeFloors,
     }
 }
 

@@ -86,6 +86,10 @@ impl StockBalance {
         let units = bucket.wanted().saturating_sub_unsigned(blocked);
         StockBalance { units, shipped: signed(bucket.shipped()) }
     }
+
+    pub(super) fn has_shipped_as(self, bucket: &Bucket) -> bool {
+        self.shipped == signed(bucket.shipped())
+    }
 }
 
 /// The notes of the current entry, in the order of the changes.

@@ -18,7 +18,7 @@ pub struct StockFigures {
     pub available: u64,
     pub held: u64,
     pub sold: u64,
-    /// Present if the item is tracked.
+    /// Present if the item is tracked. Each bucket of a pool shows the whole shelf.
     pub shelf: Option<ShelfFigures>,
     /// The promised units that an untracked item lacks, while it has a deficit.
     pub short: Option<u64>,

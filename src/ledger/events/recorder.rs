@@ -18,6 +18,7 @@ use crate::holds::record::parts::PartTag;
 use crate::holds::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
 use crate::shop::order::change::OrderChanges;
 use crate::shop::shelf::signed;
+use crate::shop::shelf::view::ShelfView;
 use crate::{BucketRef, ItemRef, Ledger, RecordAddress, ReturnOptions, Rule};
 
 /// Stands in for the idempotency key, without which a record does not decode.
@@ -102,11 +103,12 @@ impl ItemMark {
     }
 }
 
-fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket) -> StockFigures {
+/// Returns a bucket's own counters, with the figures of the shelf on which its units lie.
+fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket, on: ShelfView<'_>) -> StockFigures {
     let off_sale = hall.as_ref().map_or(bucket.stock.excess(), |hall| hall.blocked());
     let available = stock.available().saturating_sub(off_sale);
-    let shelf = bucket.shelf_figures(stock.held());
-    let short = bucket.untracked_short(stock.held());
+    let shelf = on.figures(on.held());
+    let short = on.untracked_short(on.held());
     StockFigures { available, held: stock.held(), sold: stock.sold(), shelf, short }
 }
 
@@ -133,7 +135,8 @@ pub(crate) struct EventRecorder {
 
 impl EventRecorder {
     pub(crate) fn before_bucket(&mut self, bucket: &Bucket) {
-        self.buckets_before.push_back((bucket.key, (figures(bucket), StockBalance::of(bucket))));
+        let figures = figures(bucket, ShelfView::of_one(bucket));
+        self.buckets_before.push_back((bucket.key, (figures, StockBalance::of(bucket))));
     }
 
     pub(crate) fn before_item(&mut self, key: ItemRef, record: &ItemRecord) {
@@ -285,6 +288,8 @@ impl Ledger {
     pub(crate) fn summarise_bucket(&mut self, key: BucketRef) {
         self.note_facts(key);
         let has_causes = self.follows(Rule::MovementsHaveCauses);
+        let pooled = self.buckets.get(&key).filter(|bucket| bucket.is_pooled);
+        let figures_in_pool = pooled.map(|bucket| figures(bucket, self.shelf_view(bucket)));
         let Some(events) = &mut self.context.events else { return };
         let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
         let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
@@ -300,13 +305,18 @@ impl Ledger {
             put_bytes(out, text.as_bytes());
         }
         let (before, balance) = before.unzip();
-        let now = figures(bucket);
+        let own = figures(bucket, ShelfView::of_one(bucket));
+        let now = figures_in_pool.unwrap_or(own);
+        // The figures of such a bucket alone do not show a shipment.
+        let has_shipped = bucket.is_pooled
+            && bucket.shares_shelf
+            && balance.is_some_and(|before| !before.has_shipped_as(bucket));
         let has_stock = !item.record.retired && bucket.has_stock();
         let is_explained = has_causes && has_stock;
         let causes = if is_explained { events.causes.settle(bucket, balance) } else { Vec::new() };
         // Adjustments that cancel each other still make an event.
         let is_adjusted = causes.iter().any(|note| note.kind.is_adjustment());
-        let has_changed = (before != Some(now) || is_adjusted) && has_stock;
+        let has_changed = (before != Some(own) || is_adjusted || has_shipped) && has_stock;
         StockFigures::write(has_changed.then_some(now), out);
         events.has_events |= has_changed;
         if !causes.is_empty() {

@@ -44,6 +44,9 @@ impl Ledger {
             Some(hall) => hall.attainable(UnitWish { choice, quantity: place.quantity }),
             // Only the other clusters know their stock.
             None if self.is_linked(key) => place.quantity,
+            None if let Some(own) = self.pooled_bucket_of(key, item, place.region) => {
+                self.attainable_in(own)
+            }
             None => {
                 let buckets = self
                     .buckets_of(key)
@@ -58,7 +61,7 @@ impl Ledger {
             let sold = self.usage_at(location, bucket, buyer).sold;
             Some(limit.saturating_sub(sold))
         });
-        let is_whole = item.record.layout.len() == 1;
+        let is_whole = item.record.layout.len() == 1 || self.has_pool(key);
         let hall = self.hall(key).filter(|_| units < place.quantity);
         let withheld = hall.map_or(0, |hall| hall.withheld(choice));
         Some(Attainable { units, withheld, is_closed: false, is_whole, allowed })

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::recent_sales::SalesRate;
+use crate::shop::shelf::view::ShelfView;
 use crate::{ItemRef, Ledger, Mode, UnixMs};
 
 /// The most names that one step visits. The shard waits for the step.
@@ -69,16 +70,16 @@ impl Ledger {
         let is_open = !is_paused && record.mode == Mode::Open;
         let bucket = self.buckets_of(key).next();
         let units = |read: fn(&Bucket, u64) -> u64| bucket.map_or(0, |it| read(it, applied.0));
-        let held = units(Bucket::live);
+        let shelf = bucket.map(ShelfView::of_one);
+        let short = shelf.map_or(0, |shelf| shelf.short(applied.0));
         CatalogFigures {
             is_paused,
             is_selling: is_open && self.check_sale_window(item).is_ok(),
             available: units(Bucket::sellable),
-            held,
+            held: units(Bucket::live),
             sold: bucket.map_or(0, |it| it.stock.sold()),
-            short: bucket.map_or(0, |it| it.short(held)),
-            has_deficit: bucket
-                .is_some_and(|it| CatalogFigures::is_deficit(it.short(held), it.shelf_allowance())),
+            short,
+            has_deficit: shelf.is_some_and(|it| CatalogFigures::is_deficit(short, it.allowance())),
             rate: SalesRate::of(self.context.totals.sales.of_item(key), now.max(applied)),
         }
     }

@@ -48,6 +48,7 @@
 //! | `floor.rs` | the units that a region never lends |
 //! | `quota.rs` | a region's share of the total |
 //! | `pledge.rs` | new units that only one other bucket may get |
+//! | `pool.rs` | what each region can buy, if all buckets share one log |
 //! | `conservation.rs` | the check of the equation |
 //! | `encoding.rs` | the counters as bytes |
 //!
@@ -60,6 +61,7 @@ mod escrow;
 mod floor;
 mod off_sale;
 mod pledge;
+mod pool;
 mod quota;
 mod sale;
 #[cfg(test)]
@@ -69,8 +71,9 @@ mod total;
 pub(crate) use self::conservation::shift;
 pub(crate) use self::escrow::{Parcel, SendRequest, TransferCounters, TransferRefusal};
 pub(crate) use self::floor::RegionFloor;
+pub(crate) use self::pool::{PerBucket, Pool, level_down, sum};
 pub use self::quota::RegionPlan;
-pub(crate) use self::quota::sum_of_quotas;
+pub(crate) use self::quota::{fit_plans, sum_of_quotas};
 pub(crate) use self::sale::TakenUnits;
 use crate::compact::{LazyBox, SmallMap};
 use crate::ids::BucketId;

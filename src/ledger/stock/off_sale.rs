@@ -8,7 +8,7 @@
 //! - The *earmark* is the number of units that a lowering of the total waits for, or the number of
 //!   blocked seats. It is derived from the item, and not stored.
 //! - The *pledges* are new units on their way to another region (`pledge.rs`). An item with an
-//!   excess sells from one bucket, and has none.
+//!   excess has all its selling buckets on one shard, and so has none.
 
 use super::StockCounters;
 

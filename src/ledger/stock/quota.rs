@@ -7,6 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::{PerBucket, level_down, sum};
+
 /// The quota, the floor and the number of buckets of one region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 // Released: its public shape is fixed.
@@ -40,16 +42,28 @@ impl RegionPlan {
     pub(crate) fn shift_quota(&mut self, raise: u64, lower: u64) {
         self.quota = self.quota.saturating_add(raise).saturating_sub(lower);
     }
+}
 
-    /// Lowers the quota to at most `units`, and the floor to the quota. Returns whether the floor
-    /// has fallen.
-    pub(crate) fn fit_into(&mut self, units: u64) -> bool {
-        self.quota = self.quota.min(units);
-        if self.covers_floor() {
-            return false;
-        }
-        self.floor = self.quota;
-        true
+/// Lowers quotas until they sum to at most `total`. The parts above the floors go first. Floors
+/// fall only if they alone exceed the total: first that of the region which has lost the units, at
+/// the position `lost_in`, and then the greatest.
+pub(crate) fn fit_plans(plans: &mut [RegionPlan], total: u64, lost_in: Option<usize>) {
+    let mut surplus_floor = sum(plans.iter().map(|plan| plan.floor)).saturating_sub(total);
+    if let Some(plan) = lost_in.and_then(|position| plans.get_mut(position)) {
+        let given = surplus_floor.min(plan.floor);
+        plan.floor = plan.floor.saturating_sub(given);
+        surplus_floor = surplus_floor.saturating_sub(given);
+    }
+    let floors = PerBucket::from_iter(plans.iter().map(|plan| plan.floor));
+    for (plan, given) in plans.iter_mut().zip(level_down(&floors, surplus_floor)) {
+        plan.floor = plan.floor.saturating_sub(given);
+        plan.quota = plan.quota.max(plan.floor);
+    }
+
+    let surplus_quota = sum_of_quotas(plans.iter()).saturating_sub(total);
+    let above_floors = PerBucket::from_iter(plans.iter().map(RegionPlan::quota_above_floor));
+    for (plan, given) in plans.iter_mut().zip(level_down(&above_floors, surplus_quota)) {
+        plan.shift_quota(0, given);
     }
 }
 

@@ -114,3 +114,36 @@ fn grant_beyond_the_available_units_breaks_the_equation() {
     stock.hold(1);
     assert!(!stock.is_conserved() && !stock.agrees_with_total(1));
 }
+
+#[test]
+fn greatest_amounts_give_first_and_end_as_equal_as_they_can() {
+    assert_eq!(level_down(&[9, 2, 5], 0)[..], [0, 0, 0]);
+    assert_eq!(level_down(&[9, 2, 5], 3)[..], [3, 0, 0]);
+    assert_eq!(level_down(&[9, 2, 5], 7)[..], [5, 0, 2]);
+    assert_eq!(level_down(&[4, 4], 1)[..], [0, 1]);
+    assert_eq!(level_down(&[9, 0, 5], 99)[..], [9, 0, 5]);
+    assert!(level_down(&[], 1).is_empty());
+}
+
+#[test]
+fn scarce_spare_units_serve_either_floor_that_lacks_them_and_no_other_region() {
+    let shares = [stock(3, 0), stock(0, 5), stock(0, 5)].map(|stock| stock.pool_share(0));
+    let mut pool = Pool::of(PerBucket::from_slice(&shares));
+    assert_eq!([0, 1, 2].map(|region| pool.buyable(region)), [0, 3, 3]);
+    assert!(pool.take(1, 2) && !pool.take(2, 2));
+    assert_eq!(pool.on_sale(), 0);
+}
+
+#[test]
+fn quotas_above_floors_fall_first_and_floors_only_as_the_total_forces() {
+    let fitted = |total, lost_in| {
+        let plan = |(quota, floor)| RegionPlan { quota, floor, buckets: 1 };
+        let mut plans = [(8, 2), (1, 0), (10, 10)].map(plan);
+        fit_plans(&mut plans, total, lost_in);
+        plans.map(|plan| (plan.quota, plan.floor))
+    };
+    assert_eq!(fitted(16, None), [(5, 2), (1, 0), (10, 10)]);
+    assert_eq!(fitted(12, None), [(2, 2), (0, 0), (10, 10)]);
+    assert_eq!(fitted(11, None), [(2, 2), (0, 0), (9, 9)]);
+    assert_eq!(fitted(11, Some(0)), [(1, 1), (0, 0), (10, 10)]);
+}

@@ -334,7 +334,9 @@ impl Gate {
                 admit(&Demand::default())
             }
             Precheck::Answer(answer) => self.reply_from_memory(answer, applied),
-            Precheck::Admit(demand) if self.in_flight.has_room_for(&demand) => admit(&demand),
+            Precheck::Admit(demand) if self.in_flight.has_room_for(&demand, &state.ledger) => {
+                admit(&demand)
+            }
             Precheck::Admit(_)
                 if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) =>
             {

@@ -9,7 +9,8 @@ use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use holdfast_ledger::{
-    BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyHasher, NameRef, Prefetched, Scope, ShardId,
+    BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyHasher, Ledger, NameRef, Prefetched, Scope,
+    ShardId,
 };
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
@@ -223,10 +224,13 @@ impl InFlightTable {
     }
 
     /// Returns whether the demand fits the stock and the buyer's limit, given all in-flight claims.
-    pub(crate) fn has_room_for(&self, demand: &Demand) -> bool {
+    pub(crate) fn has_room_for(&self, demand: &Demand, ledger: &Ledger) -> bool {
         let fits = |left: u64, claimed| left.saturating_sub(claimed) >= demand.quantity;
         let claimed_by = |buyer| self.buyers.get(&never_zero(buyer)).copied().unwrap_or(0);
-        demand.bucket.is_none_or(|bucket| fits(demand.free, self.units.of(&bucket)))
+        let fits_bucket = || demand.bucket.is_none_or(|at| fits(demand.free, self.units.of(&at)));
+        // The regions of a pool compete for its spare units.
+        let fits_pool = ledger.pool_has_room(demand, |bucket| self.units.of(bucket));
+        fits_pool.unwrap_or_else(fits_bucket)
             && demand.buyer.is_none_or(|(buyer, left)| fits(left, claimed_by(buyer)))
     }
 

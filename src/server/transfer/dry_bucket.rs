@@ -199,13 +199,17 @@ impl StockExchange {
         self.router.shard(shard).is_some_and(|it| it.replica.read().ledger.is_collapsed(name))
     }
 
-    /// Returns the bucket that a reply reports as dry, if its item is known to have several.
+    /// Returns the bucket that a reply reports as dry, if another one may have to lend.
     fn dry_site(&self, addressed: &Addressed, reply: &Reply) -> Option<DrySite> {
         let Statement::Command(command) = &addressed.statement else { return None };
         let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else { return None };
         let (_, line) = cause_of(reply).filter(|_| is_dry(reply))?;
         let name = self.spread_item(addressed.shard, command, line)?;
         let state = self.router.shard(addressed.shard)?.replica.read();
+        if state.ledger.is_pooled(name.borrowed()) {
+            // The ledger has looked at every bucket.
+            return None;
+        }
         let lack = match command {
             PackedCommand::Place(place) => state.ledger.lack_of_placement(place.borrowed(), why),
             PackedCommand::Other(other) => state.ledger.lack_of(other, why),

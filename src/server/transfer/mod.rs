@@ -4,6 +4,9 @@
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
 //! Background tasks fill floors and quotas (`distribution`), move stock ahead of demand
 //! (`balancer`) and repeat lost messages (`delivery`).
+//!
+//! An item whose regions are all on one shard needs only the quotas from here. The ledger does the
+//! rest within each command (`ledger/holds/pool/mod.rs`).
 
 mod agenda;
 mod balancer;

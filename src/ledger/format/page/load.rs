@@ -329,8 +329,9 @@ impl PageLoader {
         }
         ledger.context.swept = 0;
         ledger.load_order_books();
-        ledger.load_claim_queues();
         ledger.load_totals();
+        ledger.load_pools();
+        ledger.load_claim_queues();
         ledger.expect_next_entry();
         Ok(self.ledger)
     }

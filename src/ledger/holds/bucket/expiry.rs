@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::Bucket;
 use crate::context::LedgerContext;
+use crate::holds::pool::PoolNeeds;
 use crate::holds::record::RecordStatus;
 use crate::holds::slot::HoldSlot;
 use crate::holds::slot::expiry_queue::Expiry;
@@ -177,11 +178,21 @@ impl Ledger {
     /// By then every bucket has its units, or no budget is left to count on.
     pub(crate) fn sweep_for(&mut self, needs: impl IntoIterator<Item = (BucketRef, u64)>) -> bool {
         let mut needs_any = false;
+        let now = self.context.now.0;
+        let has_due_holds = self.context.due.first().is_some_and(|(deadline, _)| *deadline <= now);
+        let mut of_pools = PoolNeeds::default();
         for (key, units) in needs {
-            if let Some(bucket) = self.buckets.get_mut(&key) {
+            let Some(bucket) = self.buckets.get_mut(&key) else { continue };
+            if !bucket.is_pooled {
                 needs_any |= bucket.stock.available() < units;
                 bucket.reclaim(units, &mut self.context);
+            } else if has_due_holds {
+                of_pools.note(key, units);
             }
+        }
+        for (item, units) in of_pools.by_item() {
+            self.sweep_pool(item, units);
+            needs_any = true;
         }
         needs_any
     }

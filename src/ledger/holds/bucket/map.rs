@@ -16,6 +16,10 @@ impl BucketMap {
         self.0.get(&item).map(SmallVec::as_slice).unwrap_or_default()
     }
 
+    pub(crate) fn of_item_mut(&mut self, item: ItemRef) -> &mut [Bucket] {
+        self.0.get_mut(&item).map(SmallVec::as_mut_slice).unwrap_or_default()
+    }
+
     #[inline]
     pub(crate) fn get(&self, key: &BucketRef) -> Option<&Bucket> {
         self.of_item(key.item_ref()).iter().find(|bucket| bucket.key.bucket == key.bucket)

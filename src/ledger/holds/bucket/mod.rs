@@ -52,7 +52,7 @@ pub(crate) struct Bucket {
     pub(crate) fault: bool,
     /// Present if the item is tracked.
     pub(crate) shelf: Option<TrackedShelf>,
-    /// Whether the bucket is dormant, and its item is tracked (`shop/shelf/dormant.rs`).
+    /// Whether the bucket is not the first, and its item is tracked (`shop/shelf/dormant.rs`).
     pub(crate) shares_shelf: bool,
     /// Whether the records of a deleted item wait for `OrdersTold`.
     pub(crate) must_tell_orders: bool,
@@ -60,6 +60,8 @@ pub(crate) struct Bucket {
     pub(crate) hall: Option<Box<Hall>>,
     /// Whether the item is an order book. Derived.
     pub(crate) is_book: bool,
+    /// Whether the bucket borrows and lends within a command (`holds/pool/mod.rs`). Derived.
+    pub(crate) is_pooled: bool,
     /// Whether `shop/shelf/claims.rs` follows the unshipped sales. Derived.
     pub(crate) has_claim_queue: bool,
     /// Keeps the tenants apart in the index of buyers. Derived.
@@ -117,6 +119,9 @@ impl Bucket {
     /// Marks the counters dirty. Call this before changing them.
     pub(crate) fn touch(&mut self, context: &mut LedgerContext) {
         context.waiting.notice(self.key);
+        if self.is_pooled {
+            context.note_changed_pool(self.key.item_ref());
+        }
         if !self.touched {
             self.touch_first(context);
         }

@@ -63,7 +63,15 @@ impl Bucket {
             None => (self.region, BuyerUnits::NONE),
         };
         let item = self.key.item_ref();
-        KeyLocation { item, bucket: self.key, region, referred, slot, sequence: Some(sequence) }
+        KeyLocation {
+            item,
+            bucket: self.key,
+            region,
+            referred,
+            is_pooled: self.is_pooled,
+            slot,
+            sequence: Some(sequence),
+        }
     }
 
     /// Returns the region in which a record of this bucket was placed.

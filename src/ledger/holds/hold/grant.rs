@@ -9,6 +9,7 @@ use crate::context::LedgerContext;
 use crate::holds::bucket::{Bucket, PlaceInRegion};
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
+use crate::holds::pool::PlannedUnits;
 use crate::holds::record::{EXTENSIONS_MAX, HoldRecord, RecordStatus};
 use crate::planted::{Fault, planted};
 use crate::validate::{Checked, refuse};
@@ -25,6 +26,8 @@ pub(crate) struct KeyLocation {
     pub(crate) region: RegionOrdinal,
     /// The buyer's held and sold units in a dormant bucket (`holds/collapse/mod.rs`).
     pub(crate) referred: BuyerUnits,
+    /// See [`Bucket::is_pooled`].
+    pub(crate) is_pooled: bool,
     pub(crate) slot: u16,
     /// The sequence of the key's record, if it has one.
     pub(crate) sequence: Option<u64>,
@@ -47,6 +50,7 @@ impl Bucket {
             bucket: self.key,
             region: self.region,
             referred: BuyerUnits::NONE,
+            is_pooled: self.is_pooled,
             slot,
             sequence,
         }
@@ -185,7 +189,7 @@ impl Ledger {
         Ok(Some((buyer_hash, left)))
     }
 
-    /// Checks that the bucket can give `quantity` units. Returns [`Demand::free`].
+    /// Checks that the bucket, or its pool, can give `quantity` units. Returns [`Demand::free`].
     #[inline]
     pub(super) fn check_stock(
         &self,
@@ -193,6 +197,9 @@ impl Ledger {
         bucket: &Bucket,
         quantity: u64,
     ) -> Checked<u64> {
+        if bucket.is_pooled {
+            return self.check_pool(bucket, &PlannedUnits::only(bucket.key, quantity));
+        }
         let free = bucket.reachable(self.context.now.0, quantity, self.context.sweeps_left);
         if free < quantity && !planted(Fault::StockUnchecked) {
             return refuse(self.shortage(location.item, bucket, free));

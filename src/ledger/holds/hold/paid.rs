@@ -14,7 +14,7 @@
 //!
 //! An order is such a cart. The mode of its book does not matter: its new lines need paused items.
 //!
-//! A counted item of one bucket takes the units that it lacks as a deficit. An unrecorded sale
+//! A counted item of one bucket or one pool takes the units that it lacks as a deficit. An unrecorded sale
 //! would let the next count, delivery or transfer put its units on sale again.
 
 use super::grant::KeyLocation;
@@ -23,6 +23,8 @@ use super::substitutes::is_paid_key;
 use super::transitions::{HoldEffect, HoldRef};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
+use crate::holds::item::lookup::first_bucket;
+use crate::holds::pool::{PlannedUnits, PoolNeeds};
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::CartPart;
@@ -31,8 +33,8 @@ use crate::shop::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
-    Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef, QUANTITY_MAX,
-    RecordAddress, Refusal, Rule, ScopeRef, validate,
+    Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef, RecordAddress,
+    Refusal, Rule, ScopeRef, validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
@@ -265,6 +267,7 @@ impl Ledger {
                 LineClaim::New(place),
                 EarlierUnits::NONE,
                 None,
+                &|_| PlannedUnits::default(),
                 Exemptions::RecordedSale,
             ),
         }
@@ -278,17 +281,35 @@ impl Ledger {
         bucket: &Bucket,
         quantity: u64,
     ) -> Checked<Demand> {
-        let free = if !self.allows_deficit(item, bucket) {
-            self.check_stock(location, bucket, quantity)?
-        } else {
-            let missing = quantity.saturating_sub(bucket.stock.available());
-            let greatest = bucket.stock.units().max(bucket.stock.excess()).saturating_add(missing);
-            if greatest > QUANTITY_MAX || bucket.stock.received().checked_add(missing).is_none() {
-                return infeasible("quantity", Obstacle::LargestTotal);
-            }
-            u64::MAX
-        };
+        let planned = PlannedUnits::only(bucket.key, quantity);
+        let free = self.check_paid_stock(location, item, bucket, &planned)?;
         Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer: None })
+    }
+
+    /// As [`Ledger::paid_demand`], for a line of a command with these `planned` units. Returns
+    /// [`Demand::free`].
+    pub(crate) fn check_paid_stock(
+        &self,
+        location: KeyLocation,
+        item: &StoredItem,
+        bucket: &Bucket,
+        planned: &dyn Fn(BucketRef) -> PlannedUnits,
+    ) -> Checked<u64> {
+        let quantity = planned(bucket.key).needed();
+        let allows_deficit = self.allows_deficit(item, bucket);
+        // A deficit would take the units that other floors keep.
+        if bucket.is_pooled && (!allows_deficit || self.is_kept_from(bucket, planned)) {
+            return self.check_pool(bucket, planned);
+        }
+        if !allows_deficit {
+            return self.check_stock(location, bucket, quantity);
+        }
+        let shelf = self.shelf_view(bucket);
+        let missing = quantity.saturating_sub(shelf.available());
+        if !shelf.has_room_for_deficit(missing) {
+            return infeasible("quantity", Obstacle::LargestTotal);
+        }
+        Ok(u64::MAX)
     }
 
     fn allows_deficit(&self, item: &StoredItem, bucket: &Bucket) -> bool {
@@ -300,7 +321,7 @@ impl Ledger {
             return false;
         }
         let sells_for_all = item.is_collapsed() && !item.is_dormant(bucket.key);
-        item.has_only(bucket) || sells_for_all
+        item.has_only(bucket) || sells_for_all || bucket.is_pooled
     }
 
     #[inline(never)]
@@ -369,10 +390,26 @@ impl Ledger {
         Some(self.hold_at(lapsed)?.record.parts.with(&Successor(id)))
     }
 
-    /// Takes as a deficit the units that a paid order lacks in a bucket, which must be swept.
-    pub(crate) fn cover_need(&mut self, (key, units): (BucketRef, u64)) {
-        let counted = self.buckets.get(&key).filter(|bucket| bucket.hall.is_none());
-        let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available()));
+    /// Takes as a deficit the units that a paid order lacks in its buckets, which must be swept.
+    pub(crate) fn cover_needs(&mut self, needs: impl Iterator<Item = (BucketRef, u64)>) {
+        let mut of_pools = PoolNeeds::default();
+        for (key, units) in needs {
+            let Some(bucket) = self.buckets.get(&key) else { continue };
+            if bucket.is_pooled {
+                of_pools.note(key, units);
+            } else if bucket.hall.is_none() {
+                self.cover_need(key, units);
+            }
+        }
+        for (item, units) in of_pools.by_item() {
+            self.cover_need(first_bucket(item), units);
+        }
+    }
+
+    /// Takes a deficit, so that the shelf of a bucket has `units` available.
+    fn cover_need(&mut self, key: BucketRef, units: u64) {
+        let Some(bucket) = self.buckets.get(&key) else { return };
+        let missing = units.saturating_sub(self.shelf_view(bucket).available());
         self.take_deficit(key.item_ref(), missing);
     }
 
@@ -443,10 +480,12 @@ impl Ledger {
         }
         bucket.reclaim_units(parts.borrowed(), context);
         bucket.reclaim(demand.quantity, context);
-        let missing = demand.quantity.saturating_sub(bucket.stock.available());
-        if missing > 0 {
-            self.take_deficit(location.item, missing);
+        if !location.is_pooled {
+            return self.cover_need(location.bucket, demand.quantity);
         }
+        self.sweep_pool(location.item, demand.quantity);
+        self.cover_need(location.bucket, demand.quantity);
+        self.borrow(location.bucket, demand.quantity);
     }
 }
 

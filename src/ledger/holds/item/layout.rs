@@ -95,6 +95,7 @@ impl Ledger {
         for bucket in missing {
             self.add_bucket(bucket);
         }
+        self.mark_pool(key);
     }
 
     /// Refuses a bucket on another shard, if the settings keep all regions on the home shard.

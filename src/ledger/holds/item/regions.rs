@@ -3,8 +3,8 @@
 
 use super::RegionRecord;
 use super::lookup::bucket_ref;
-use crate::stock::RegionFloor;
-use crate::{BucketRef, ItemRef, Ledger, RegionInfo, RegionOrdinal};
+use crate::stock::{RegionFloor, fit_plans};
+use crate::{BucketRef, ItemRef, Ledger, RegionInfo, RegionOrdinal, RegionPlan, Rule};
 
 impl Ledger {
     /// Adds or updates a region of a touched item. A change of the floor reaches the region's first
@@ -47,22 +47,32 @@ impl Ledger {
         region.map_or(floor, |region| region.floor.pay_debt(floor))
     }
 
-    /// Lowers the quotas of a spread item to its total, and each floor to its quota. A region may
-    /// have written off units that it had borrowed. The item must be touched.
-    pub(crate) fn fit_quotas(&mut self, key: ItemRef) {
+    /// Lowers the quotas and floors of a spread item to its total. A region may have written off
+    /// units that it had borrowed. `lost_in` names the region of the loss. The item must be touched.
+    pub(crate) fn fit_quotas(&mut self, key: ItemRef, lost_in: Option<&str>) {
+        let spares_floors = self.follows(Rule::QuotasFallBeforeFloors);
         let item = self.items.get_mut(&key).filter(|item| item.record.layout.len() > 1);
         let Some(item) = item else { return };
         let Some(home) = &mut item.record.home else { return };
         let mut regions = Vec::from_iter(item.record.regions.iter().map(RegionRecord::info));
-        let mut units_left = home.total;
+        regions.retain(|region| home.plans.contains_key(&region.name));
+        let plans = regions.iter().filter_map(|region| home.plans.get(&region.name).copied());
+        let mut plans = Vec::from_iter(plans);
+        if spares_floors {
+            let lost_in = regions.iter().position(|region| Some(&*region.name) == lost_in);
+            fit_plans(&mut plans, home.total, lost_in);
+        } else {
+            fit_in_turn(&mut plans, home.total);
+        }
+
         let mut has_lower_floor = false;
-        for region in &mut regions {
+        for (region, fitted) in regions.iter_mut().zip(plans) {
             let Some(plan) = home.plans.get_mut(&region.name) else { continue };
-            if plan.fit_into(units_left) {
-                region.floor = plan.floor;
+            if fitted.floor < plan.floor {
+                region.floor = fitted.floor;
                 has_lower_floor = true;
             }
-            units_left = units_left.saturating_sub(plan.quota);
+            *plan = fitted;
         }
         if has_lower_floor {
             item.revise_copies();
@@ -85,5 +95,15 @@ impl Ledger {
             bucket.stock.end_floor();
             bucket.stock.end_pledges();
         }
+    }
+}
+
+/// The rule before [`Rule::QuotasFallBeforeFloors`]: each region gets what the earlier ones leave.
+fn fit_in_turn(plans: &mut [RegionPlan], total: u64) {
+    let mut units_left = total;
+    for plan in plans {
+        plan.quota = plan.quota.min(units_left);
+        plan.floor = plan.floor.min(plan.quota);
+        units_left = units_left.saturating_sub(plan.quota);
     }
 }

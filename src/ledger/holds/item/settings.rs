@@ -37,8 +37,8 @@ pub struct ItemSettings {
     /// item's value. False is not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_regions: Option<bool>,
-    /// Whether the item was counted after its collapse (`shop/shelf/dormant.rs`). Only `Count` sets
-    /// it, and a [`Define`] keeps it.
+    /// Whether the item has several buckets and was counted (`shop/shelf/dormant.rs`). Only the
+    /// ledger sets it, and a [`Define`] keeps it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shares_shelf: bool,
 }

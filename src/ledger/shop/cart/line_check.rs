@@ -8,12 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::holds::hold::grant::KeyLocation;
+use crate::holds::hold::grant::{KeyLocation, LocatedKey};
 use crate::holds::hold::paid::check_paused;
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::pool::PlannedUnits;
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::{self, Checked};
-use crate::{Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal};
+use crate::{BucketRef, Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal};
 
 /// A line that needs units.
 #[derive(Debug, Clone, Copy)]
@@ -88,12 +89,14 @@ impl BucketCredit {
 }
 
 impl Ledger {
-    /// Checks a line, after other lines of its command have taken `earlier` units.
+    /// Checks a line, after other lines of its command have taken `earlier` units. `elsewhere` has
+    /// the command's effect so far on other buckets, which matters if they share a pool.
     pub(crate) fn check_line(
         &self,
         line: LineClaim<'_>,
         earlier: EarlierUnits,
         credit: Option<&BucketCredit>,
+        elsewhere: &dyn Fn(BucketRef) -> PlannedUnits,
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
         let is_exempt = exemptions == Exemptions::RecordedSale;
@@ -140,18 +143,40 @@ impl Ledger {
         let freed = limit.map_or(0, |limit| given.freed(location, limit));
         let counted = earlier.of_region.saturating_add(quantity).saturating_sub(freed);
         self.check_allowance(location, bucket, line.buyer(), limit, counted)?;
-        plan.demand.free = if extra == 0 {
-            0
-        } else if is_exempt {
-            self.paid_demand(location, item, bucket, extra)?.free
-        } else {
-            self.check_extra_stock(location, bucket, extra)?
-        };
+        let own = PlannedUnits { taken: wanted, given_back: given.units };
+        let planned = |key| if key == bucket.key { own } else { elsewhere(key) };
+        plan.demand.free = self.check_line_stock(found, &planned, exemptions)?;
         if let LineClaim::New(place) = line
             && let Some(role) = &place.options.cart
         {
             self.plan_cart_role(place, role, item, &mut plan)?;
         }
         Ok(plan)
+    }
+
+    /// Checks the stock of a line, given all units that its command has `planned` with it. Returns
+    /// [`Demand::free`].
+    #[inline]
+    fn check_line_stock(
+        &self,
+        (location, item, bucket): LocatedKey<'_>,
+        planned: &dyn Fn(BucketRef) -> PlannedUnits,
+        exemptions: Exemptions,
+    ) -> Checked<u64> {
+        let extra = planned(bucket.key).needed();
+        // In a pool, an earlier line may have counted on the credit that this one takes.
+        if extra == 0 && !bucket.is_pooled {
+            return Ok(0);
+        }
+        if exemptions == Exemptions::RecordedSale {
+            return self.check_paid_stock(location, item, bucket, planned);
+        }
+        if !bucket.is_pooled {
+            return self.check_extra_stock(location, bucket, extra);
+        }
+        if extra > 0 {
+            self.check_not_promised(bucket)?;
+        }
+        self.check_pool(bucket, planned)
     }
 }

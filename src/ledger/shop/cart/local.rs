@@ -8,8 +8,9 @@
 //! item's home shard. Before [`Rule::RegionOnHomeShardIsLocal`] that had to be bucket 0, and held
 //! only for an order that cannot take the steps.
 //!
-//! Such a line takes only its own bucket's units. If they are too few, the leader borrows
-//! (`shop/lack.rs`) and proposes the command again.
+//! Such a line borrows within the command if its item is pooled (`holds/pool/mod.rs`). Otherwise it
+//! takes only its own bucket's units. If they are too few, the leader borrows (`shop/lack.rs`) and
+//! proposes the command again.
 
 use super::new_lines::NewLines;
 use super::{CartOrder, CartTerms, LINES_MAX, LineSite};

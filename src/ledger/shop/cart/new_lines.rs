@@ -9,6 +9,7 @@ use crate::format::page::tagged::is_default;
 use crate::format::page::value;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
+use crate::holds::pool::PlannedUnits;
 use crate::shop::seats::UnitChoice;
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::{Checked, require};
@@ -115,6 +116,12 @@ impl PlacePlan {
         own.fold(0, |sum, plan| sum.saturating_add(plan.demand.quantity))
     }
 
+    /// Returns what a cart takes from a bucket, and what its predecessor gives back there.
+    fn planned_in(&self, bucket: BucketRef) -> PlannedUnits {
+        let given_back = self.credit_in(bucket).map_or(0, |credit| credit.units);
+        PlannedUnits { taken: self.units_of(bucket), given_back }
+    }
+
     fn seats(&self) -> Option<HoldUnits> {
         self.parts.borrowed().get()
     }
@@ -132,8 +139,7 @@ impl PlacePlan {
     /// Iterates over the buckets of a cart, each with the units that must be available there.
     pub(crate) fn needs(&self) -> impl Iterator<Item = (BucketRef, u64)> {
         self.with_lines().map(|PlacePlan { location, sweeps_first, .. }| {
-            let credit = self.credit_in(location.bucket).map_or(0, |credit| credit.units);
-            let units = self.units_of(location.bucket).saturating_sub(credit);
+            let units = self.planned_in(location.bucket).needed();
             (location.bucket, if *sweeps_first { u64::MAX } else { units })
         })
     }
@@ -246,8 +252,10 @@ impl Ledger {
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
         let earlier = self.earlier_units(cart, line, at);
+        let elsewhere = |bucket| cart.planned_in(bucket);
         let check = |earlier| {
-            cart.check_apart(self.check_line(LineClaim::New(line), earlier, credit, exemptions)?)
+            let claim = LineClaim::New(line);
+            cart.check_apart(self.check_line(claim, earlier, credit, &elsewhere, exemptions)?)
         };
         if earlier.of_bucket == 0 || credit.is_some() || exemptions != Exemptions::None {
             return check(earlier);

@@ -80,9 +80,7 @@ impl Ledger {
             return answer;
         }
         if cart.options.paid {
-            for need in plan.needs() {
-                self.cover_need(need);
-            }
+            self.cover_needs(plan.needs());
         }
         let inherited = plan.handover.as_mut().and_then(|handover| handover.reference.take());
         let cart = PlaceRef { reference: cart.reference.or(inherited.as_deref()), ..cart };

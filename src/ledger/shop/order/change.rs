@@ -287,9 +287,7 @@ impl Ledger {
         receipt: OperationReceipt,
     ) -> Answer {
         if plan.exemptions == Exemptions::RecordedSale {
-            for need in plan.needs() {
-                self.cover_need(need);
-            }
+            self.cover_needs(plan.needs());
         }
         self.take_back_all(plan.returns.iter().filter(|it| !it.options.write_off));
         self.append_lines(change, &mut plan);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::typed::OrderRef;
 use crate::holds::hold::transitions::{HoldRef, Transition};
+use crate::holds::pool::PlannedUnits;
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::OwnedParts;
 use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
@@ -28,6 +29,8 @@ struct LateLine {
     at: RecordAddress,
     /// The record parts with the seats that the line takes again, if it does.
     seats: Option<OwnedParts>,
+    /// The units that the line's bucket must find in its pool.
+    pooled_units: u64,
 }
 
 impl Ledger {
@@ -56,22 +59,24 @@ impl Ledger {
         let mut units_by_region = BTreeMap::<(BucketRef, RegionOrdinal), u64>::new();
         for (number, line) in lines.iter().enumerate() {
             if line.record.status != RecordStatus::Expired {
-                late.lines.push(LateLine { at: line.address(), seats: None });
+                late.lines.push(LateLine { at: line.address(), seats: None, pooled_units: 0 });
                 continue;
             }
             let bucket = line.bucket.key;
-            let of_bucket = late.units.entry(bucket).or_default();
+            let taken = |bucket| late.units.get(&bucket).copied().unwrap_or(0);
+            let elsewhere = |bucket| PlannedUnits { taken: taken(bucket), given_back: 0 };
             let of_region = units_by_region.entry((bucket, line.location.region)).or_default();
-            let taken_earlier = EarlierUnits { of_bucket: *of_bucket, of_region: *of_region };
+            let earlier = EarlierUnits { of_bucket: taken(bucket), of_region: *of_region };
             let plan = self
-                .check_line(LineClaim::Expired(line), taken_earlier, None, Exemptions::None)
+                .check_line(LineClaim::Expired(line), earlier, None, &elsewhere, Exemptions::None)
                 .map_err(|answer| answer.of_line(number, &line.item.record.name.item))?;
-            *of_bucket = of_bucket.saturating_add(line.record.quantity);
+            late.units.insert(bucket, earlier.of_bucket.saturating_add(line.record.quantity));
             *of_region = of_region.saturating_add(line.record.quantity);
 
             let has_seats = !plan.parts.borrowed().is_empty();
             let seats = has_seats.then_some(plan.parts);
-            late.lines.push(LateLine { at: line.address(), seats });
+            let pooled_units = if line.bucket.is_pooled { line.record.quantity } else { 0 };
+            late.lines.push(LateLine { at: line.address(), seats, pooled_units });
         }
         Ok(late)
     }
@@ -137,6 +142,9 @@ impl Ledger {
             && let Some(bucket) = self.buckets.get_mut(&bucket_key)
         {
             bucket.reclaim_units(seats.borrowed(), &mut self.context);
+        }
+        if line.pooled_units > 0 {
+            self.borrow(bucket_key, line.pooled_units);
         }
         self.sell_at(line.at);
         self.schedule_forgetting(bucket_key);

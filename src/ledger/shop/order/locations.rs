@@ -7,9 +7,10 @@
 //! to such an item are therefore not really there. From schema version 8 on, a line takes them only
 //! if no other item can serve it.
 //!
-//! From version 10 on, a line does not pass over an item whose other local regions can lend the
-//! units. It is refused, and the leader borrows them.
+//! From version 10 on, a line does not pass over an item whose other regions on this shard can lend
+//! the units. Unless the item is pooled, the line is refused, and the leader borrows them.
 
+use crate::holds::item::StoredItem;
 use crate::shop::cart::WholeLine;
 use crate::shop::cart::line_check::BucketCredit;
 use crate::validate::{Checked, invalid, refuse, require};
@@ -90,7 +91,7 @@ impl Ledger {
                 Err(_) if last_resort.is_some() => continue,
                 Err(refusal) => refusal,
             };
-            self.restate_sold_out(name, &mut refusal);
+            self.restate_sold_out(stored, bucket, &mut refusal);
             let Some(prospect) = Prospect::of(&refusal) else {
                 return Err(refusal.of_line(number, item));
             };
@@ -138,7 +139,7 @@ impl Ledger {
     /// Returns whether the item's other buckets on this shard can complete `quantity` units in the
     /// bucket `at`, beside the order's other lines.
     fn can_borrow(&self, at: BucketRef, quantity: u64, order: &PlacePlan) -> bool {
-        if !self.follows(Rule::ChoiceCountsBorrowableUnits) {
+        if !self.follows(Rule::ChoiceCountsBorrowableUnits) || self.has_pool(at.item_ref()) {
             return false;
         }
         let now = self.now().0;
@@ -156,17 +157,15 @@ impl Ledger {
 
     fn is_short(&self, key: BucketRef) -> bool {
         let Some(bucket) = self.buckets.get(&key) else { return false };
-        let held = bucket.live(self.now().0);
-        bucket.short(held) > 0
+        self.shelf_view(bucket).short(self.now().0) > 0
     }
 
     /// Replaces a "sold out" by the one that the item gives without this order. The units of the
     /// order's own lines do not come back for its retry, so they must not count as `may_return`.
-    fn restate_sold_out(&self, name: NameRef<'_>, answer: &mut Answer) {
+    fn restate_sold_out(&self, item: &StoredItem, at: BucketRef, answer: &mut Answer) {
         let Answer::Refused(why) = answer else { return };
         if matches!(why, Refusal::SoldOut { .. } | Refusal::SoldOutWithList { .. })
-            && let Some((key, item)) = self.named(name)
-            && let Some(bucket) = self.buckets_of(key).next()
+            && let Some(bucket) = self.buckets.get(&at)
         {
             *why = self.sold_out(item, bucket);
         }

@@ -1,4 +1,4 @@
-//! The unshipped sales of one bucket, oldest first, and the point at which the shelf runs out.
+//! The unshipped sales of one shelf, oldest first, and the point at which the shelf runs out.
 //!
 //! A sale is *covered* if the shelf has its units after all earlier sales have taken theirs. The
 //! queue remembers where the covered sales end. So a change costs one step for each sale that gains
@@ -15,6 +15,7 @@ pub(super) struct ClaimRank {
     /// `None` unless the sale is a line.
     pub(super) order_slot: Option<u16>,
     pub(super) order_sequence: u64,
+    pub(super) bucket: u16,
     pub(super) slot: u16,
     pub(super) sequence: u64,
 }

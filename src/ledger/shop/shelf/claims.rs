@@ -1,7 +1,7 @@
-//! Keeps a queue of *claims*, the unshipped units of sales, for each bucket whose shelf may lack
-//! some.
+//! Keeps a queue of *claims*, the unshipped units of sales, for each shelf that may lack some.
+//! The buckets of a pool share one queue.
 //!
-//! The index is derived from the records, is never stored, and decides no entry. A bucket gets its
+//! The index is derived from the records, is never stored, and decides no entry. A shelf gets its
 //! queue once it is short or sells pre-orders, by one pass over its unshipped sales. It keeps the
 //! queue until all have shipped, so a shelf that is short now and then does not repeat that pass.
 //! Other buckets note nothing.
@@ -14,14 +14,15 @@ use std::collections::BTreeMap;
 
 use super::claim_queue::{ClaimQueue, ClaimRank, FirstUncovered};
 use crate::holds::bucket::Bucket;
+use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::HoldRecord;
 use crate::shop::cart::LinePart;
-use crate::{BucketRef, Ledger, RecordAddress};
+use crate::{BucketId, BucketRef, ItemRef, Ledger, RecordAddress};
 
 /// The queues of one shard, and the changes that the current log entry has noted for them.
 #[derive(Debug, Default)]
 pub(crate) struct ClaimIndex {
-    queues: BTreeMap<BucketRef, ClaimQueue>,
+    queues: BTreeMap<ItemRef, ClaimQueue>,
     /// The lines whose head is absent, or whose time differs from their head's. Only their ranks
     /// can change when a head is forgotten or recalled.
     movable: BTreeMap<LineOfOrder, RankedClaim>,
@@ -82,6 +83,7 @@ impl Claim {
             placed_at: ordered_at.unwrap_or(self.placed_at),
             order_slot: self.order.map(|at| at.slot),
             order_sequence: self.order.map_or(0, |at| at.sequence),
+            bucket: at.bucket.bucket.0,
             slot,
             sequence,
         }
@@ -104,8 +106,8 @@ impl ClaimIndex {
         }
     }
 
-    pub(super) fn first_uncovered(&self, bucket: BucketRef) -> Option<FirstUncovered> {
-        self.queues.get(&bucket)?.first_uncovered()
+    pub(super) fn first_uncovered(&self, item: ItemRef) -> Option<FirstUncovered> {
+        self.queues.get(&item)?.first_uncovered()
     }
 
     fn movable_lines(&self, order: RecordAddress) -> impl Iterator<Item = (RecordAddress, Claim)> {
@@ -115,8 +117,7 @@ impl ClaimIndex {
     }
 
     fn insert(&mut self, at: RecordAddress, claim: Claim, ordered_at: Option<u64>) {
-        let bucket = at.bucket;
-        let Some(queue) = self.queues.get_mut(&bucket) else { return };
+        let Some(queue) = self.queues.get_mut(&at.bucket.item_ref()) else { return };
         let rank = claim.rank(at, ordered_at);
         queue.insert(rank, claim.units);
         if let Some(order) = claim.order
@@ -127,7 +128,6 @@ impl ClaimIndex {
     }
 
     fn remove(&mut self, at: RecordAddress, claim: Claim) {
-        let bucket = at.bucket;
         let movable =
             claim.order.and_then(|order| self.movable.remove(&LineOfOrder { order, line: at }));
         let rank = match movable {
@@ -135,16 +135,20 @@ impl ClaimIndex {
             // Any other claim was ranked by a time that equals its own.
             None => claim.rank(at, None),
         };
-        if let Some(queue) = self.queues.get_mut(&bucket) {
+        if let Some(queue) = self.queues.get_mut(&at.bucket.item_ref()) {
             queue.remove(rank);
         }
     }
 }
 
 impl Bucket {
-    fn needs_claim_queue(&self) -> bool {
-        let may_lack_units = self.shelf_allowance() > 0 || self.has_oversold_shelf();
-        (self.has_claim_queue || may_lack_units) && self.shipped() < self.stock.sold()
+    /// Returns false if the bucket neither is in a queue, nor may need one.
+    #[inline]
+    fn may_concern_claims(&self) -> bool {
+        self.has_claim_queue
+            || self.is_pooled
+            || self.stock.excess() > 0
+            || self.shelf_allowance() > 0
     }
 
     /// Reads the claims from the records.
@@ -169,7 +173,7 @@ impl Ledger {
     /// Builds the queues of a freshly loaded ledger. Each bucket must already know whether it
     /// belongs to an order book, or no head is found.
     pub(crate) fn load_claim_queues(&mut self) {
-        let in_need = self.buckets.values().filter(|bucket| bucket.needs_claim_queue());
+        let in_need = self.buckets.values().filter(|bucket| bucket.may_concern_claims());
         for key in Vec::from_iter(in_need.map(|bucket| bucket.key)) {
             self.cover_claims(key);
         }
@@ -196,30 +200,55 @@ impl Ledger {
         }
     }
 
-    /// Builds or drops a bucket's queue as needed, and finds its first uncovered sale.
+    /// Builds or drops the queue of a bucket's shelf as needed, and finds its first uncovered sale.
+    #[inline]
     pub(crate) fn cover_claims(&mut self, key: BucketRef) {
-        let Some(bucket) = self.buckets.get_mut(&key) else {
-            self.context.claims.queues.remove(&key);
-            return;
-        };
-        let had_queue = bucket.has_claim_queue;
-        bucket.has_claim_queue = bucket.needs_claim_queue();
-        if !bucket.has_claim_queue {
-            if had_queue {
-                self.context.claims.queues.remove(&key);
+        match self.buckets.get(&key) {
+            Some(bucket) if bucket.may_concern_claims() => self.cover_shelf(key.item_ref()),
+            None if key.bucket == BucketId(0) => {
+                self.context.claims.queues.remove(&key.item_ref());
             }
+            Some(_) | None => {}
+        }
+    }
+
+    fn cover_shelf(&mut self, item: ItemRef) {
+        let Some(first) = self.buckets.get(&first_bucket(item)) else { return };
+        let shelf = self.shelf_view(first);
+        let may_lack_units = shelf.allowance() > 0 || shelf.is_oversold();
+        let needs_queue =
+            (first.has_claim_queue || may_lack_units) && shelf.shipped() < shelf.sold();
+        if !needs_queue && !first.has_claim_queue {
             return;
         }
-        let on_hand = bucket.units_on_shelf();
-        if !had_queue {
-            let claims = bucket.claims();
-            self.context.claims.queues.insert(key, ClaimQueue::default());
-            for (at, claim) in claims {
-                self.insert_claim(at, claim);
-            }
+        let on_hand = shelf.units_on_shelf();
+        let is_misplaced =
+            |bucket: &&Bucket| bucket.has_claim_queue != (needs_queue && shelf.has(bucket.key));
+        let misplaced = self.buckets_of(item).filter(is_misplaced).map(|bucket| bucket.key);
+        let misplaced = Vec::from_iter(misplaced);
+
+        self.context.claims.queues.entry(item).or_default();
+        for key in misplaced {
+            self.join_or_leave_queue(key);
         }
-        if let Some(queue) = self.context.claims.queues.get_mut(&key) {
+        if !needs_queue {
+            self.context.claims.queues.remove(&item);
+        } else if let Some(queue) = self.context.claims.queues.get_mut(&item) {
             queue.cover(on_hand);
+        }
+    }
+
+    /// Adds a bucket's claims to its item's queue, or removes them if they are in it.
+    fn join_or_leave_queue(&mut self, key: BucketRef) {
+        let Some(bucket) = self.buckets.get_mut(&key) else { return };
+        let joins = !bucket.has_claim_queue;
+        bucket.has_claim_queue = joins;
+        for (at, claim) in bucket.claims() {
+            if joins {
+                self.insert_claim(at, claim);
+            } else {
+                self.context.claims.remove(at, claim);
+            }
         }
     }
 

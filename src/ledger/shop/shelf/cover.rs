@@ -91,29 +91,16 @@ impl HoldSlot {
 }
 
 impl Bucket {
-    /// Returns whether more units are sold than have shipped or are on the shelf.
-    pub(super) fn has_oversold_shelf(&self) -> bool {
-        self.real_units() < self.stock.sold()
-    }
-
-    pub(super) fn units_on_shelf(&self) -> u64 {
-        self.real_units().saturating_sub(self.shipped())
-    }
-
-    /// Returns the units that have shipped or are on the shelf.
-    fn real_units(&self) -> u64 {
-        self.wanted().saturating_sub(self.shelf_allowance()).max(0).unsigned_abs()
-    }
-
     /// Returns `None` if the shelf covers every sale.
     fn first_uncovered(&self, home: &Ledger) -> Option<FirstUncovered> {
-        if !self.has_oversold_shelf() {
+        let shelf = home.shelf_view(self);
+        if !shelf.is_oversold() {
             return None;
         }
-        if self.units_on_shelf() == 0 {
+        if shelf.units_on_shelf() == 0 {
             // The default rank is the lowest, and has no units left: no sale is covered.
             return Some(FirstUncovered::default());
         }
-        home.context.claims.first_uncovered(self.key)
+        home.context.claims.first_uncovered(self.key.item_ref())
     }
 }

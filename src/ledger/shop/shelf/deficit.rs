@@ -3,44 +3,43 @@
 //! A deficit raises the total and the bucket's excess together, so it puts no unit on sale. Units
 //! that come back stay off sale up to that number. On a tracked item it is like any other excess.
 //! On another item, new units pay it off before they raise the total, and it ends once free units
-//! cover it. Until then that item keeps its one bucket, and refuses an absolute total, which would
+//! cover it. Until then that item stays on one shard, and refuses an absolute total, which would
 //! make the missing units real.
 
+use super::view::ShelfView;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, invalid};
-use crate::{BucketRef, ItemRef, Ledger};
+use crate::{BucketRef, ItemRef, Ledger, QUANTITY_MAX};
 
 impl Bucket {
     /// Returns the excess of an item that is not tracked.
     pub(crate) fn deficit(&self) -> u64 {
         if self.is_tracked() { 0 } else { self.stock.excess() }
     }
+}
 
-    /// Returns the held and sold units that an untracked item lacks, if it has a deficit. Of its
-    /// units, `held` count as held.
-    pub(crate) fn untracked_short(&self, held: u64) -> Option<u64> {
-        if self.deficit() == 0 {
-            return None;
+impl ShelfView<'_> {
+    /// Returns whether the counters can take a further deficit of `units`.
+    pub(crate) fn has_room_for_deficit(self, units: u64) -> bool {
+        let mut total = 0_u64;
+        let mut excess = 0_u64;
+        let mut received = 0_u64;
+        for Bucket { stock, .. } in self.buckets() {
+            total = total.saturating_add(stock.units());
+            excess = excess.saturating_add(stock.excess());
+            received = received.saturating_add(stock.received());
         }
-        let promised = held.saturating_add(self.stock.sold());
-        Some(promised.saturating_sub_signed(self.wanted()))
-    }
-
-    /// Returns the promised units that the item lacks, tracked or not.
-    pub(crate) fn short(&self, held: u64) -> u64 {
-        match self.shelf_figures(held) {
-            Some(figures) => figures.short,
-            None => self.untracked_short(held).unwrap_or(0),
-        }
+        total.max(excess).saturating_add(units) <= QUANTITY_MAX
+            && received.checked_add(units).is_some()
     }
 }
 
 impl Ledger {
     /// Adds `units` to the total, the available units and the excess of a counted item of one
-    /// bucket. The caller sells them in the same command, and keeps the total within its limit.
-    /// An untracked item needs schema version 7.
+    /// bucket or pool. The caller sells them in the same command, and keeps the total within its
+    /// limit. An untracked item needs schema version 7.
     pub(crate) fn take_deficit(&mut self, item: ItemRef, units: u64) {
         if units == 0 {
             return;
@@ -48,7 +47,7 @@ impl Ledger {
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
         bucket.touch(&mut self.context);
         bucket.stock.set_excess(bucket.stock.excess().saturating_add(units));
-        self.shift_sole_total(item, units, 0);
+        self.shift_sole_total(item, units, 0, None);
     }
 
     /// Pays off an untracked item's deficit from a raise. Returns the rest of the change.
@@ -62,8 +61,16 @@ impl Ledger {
         TotalDelta { raise: delta.raise.saturating_sub(paid), ..delta }
     }
 
-    /// Takes an untracked item's deficit out of its total, if it has as many available units.
+    /// As [`Ledger::end_covered_deficit`], at the end of an entry. That is too late to change other
+    /// buckets, so a pool does it when it is balanced.
     #[inline]
+    pub(crate) fn end_deficit_of_lone_bucket(&mut self, key: BucketRef) {
+        if self.buckets.get(&key).is_some_and(|it| it.stock.excess() > 0 && !it.is_pooled) {
+            self.end_covered_deficit(key);
+        }
+    }
+
+    /// Takes an untracked item's deficit out of its total, if it has as many available units.
     pub(crate) fn end_covered_deficit(&mut self, key: BucketRef) {
         let Some(bucket) = self.buckets.get(&key) else { return };
         let deficit = bucket.deficit();
@@ -74,7 +81,7 @@ impl Ledger {
         if self.live_item(item).is_none() {
             return;
         }
-        self.shift_sole_total(item, 0, deficit);
+        self.shift_sole_total(item, 0, deficit, None);
         if let Some(Bucket { stock, .. }) = self.buckets.get_mut(&key) {
             // These units never existed, so they were neither received nor written off.
             stock.annul_write_off(deficit);
@@ -97,9 +104,9 @@ impl Ledger {
         invalid(field, &rule)
     }
 
-    /// Returns [`Bucket::untracked_short`] of an item.
+    /// Returns [`ShelfView::untracked_short`] of an item.
     pub(crate) fn untracked_short(&self, item: ItemRef) -> Option<u64> {
-        let bucket = self.buckets.get(&first_bucket(item))?;
-        bucket.untracked_short(bucket.live(self.context.now.0))
+        let shelf = self.shelf_view(self.buckets.get(&first_bucket(item))?);
+        shelf.untracked_short(shelf.live(self.context.now.0))
     }
 }

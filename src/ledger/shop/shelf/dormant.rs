@@ -10,6 +10,9 @@
 //!    parcel that came back after `shipped` was read. Its arrival in bucket 0 fails the count.
 //! 2. From the first count on, dormant buckets keep their sales until they ship, because a
 //!    forgotten sale counts as shipped. The setting `shares_shelf` tells them.
+//!
+//! The buckets of a pool follow rule 2 as well. They need no rule 1, because a parcel that comes back
+//! to one of them fails the count itself.
 
 use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;
@@ -62,14 +65,15 @@ impl Ledger {
         Ok(shipped)
     }
 
-    /// Begins rule 2. The item's copies follow.
+    /// Begins rule 2 for an item of several buckets. Its copies follow.
     pub(crate) fn share_shelf(&mut self, key: ItemRef) {
-        if self
-            .items
-            .get(&key)
-            .is_none_or(|item| !item.is_collapsed() || item.settings().shares_shelf)
-        {
+        let Some(item) = self.items.get(&key) else { return };
+        if !item.is_collapsed() && !self.has_pool(key) {
             return;
+        }
+        if item.settings().shares_shelf {
+            // A pool may have got a further region.
+            return self.mark_shared_shelf(key);
         }
         let Some(item) = self.touch_item(key) else { return };
         item.revise_copies();

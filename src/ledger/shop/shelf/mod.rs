@@ -18,7 +18,8 @@
 //! count brings the `shipped` that its caller read before counting. A unit that ships in between is
 //! then taken off the shelf once or twice, but never stays on it.
 //!
-//! `dormant.rs` extends this to the older sales of a collapsed item.
+//! Only bucket 0 is tracked, and its wanted total is the item's less all units elsewhere. `view.rs`
+//! adds the other buckets of a pool, and `dormant.rs` the older sales of a collapsed item.
 
 mod claim_queue;
 pub(crate) mod claims;
@@ -27,6 +28,7 @@ mod deficit;
 mod dormant;
 mod overdue;
 pub(crate) mod shipments;
+pub(crate) mod view;
 mod write_off;
 
 use serde::{Deserialize, Serialize};
@@ -36,7 +38,7 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, infeasible, require};
-use crate::{BucketId, ItemRef, Ledger, Obstacle, QUANTITY_MAX, Rule};
+use crate::{BucketId, ItemRef, Ledger, Obstacle, QUANTITY_MAX, RegionOrdinal, Rule};
 
 /// The most units that count as lost. Any total can be added to it.
 const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
@@ -131,9 +133,11 @@ impl ShelfFigures {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShelfChange {
     pub(crate) item: ItemRef,
-    /// The new wanted total.
+    /// The new wanted total of bucket 0.
     pub(crate) wanted: i64,
     pub(crate) allowance: i64,
+    /// The region of a pool in which the units were found or lost, if that is known.
+    pub(crate) region: Option<RegionOrdinal>,
 }
 
 /// Converts units, which stay far below the limit of the type.
@@ -164,11 +168,6 @@ impl Bucket {
     /// Returns the wanted total of an item's only bucket. It is the total less the excess.
     pub(crate) fn wanted(&self) -> i64 {
         signed(self.stock.units()).saturating_sub_unsigned(self.stock.excess())
-    }
-
-    /// Returns the units of a tracked item that are both available and on its shelf.
-    pub(crate) fn free_on_shelf(&self, now: u64) -> u64 {
-        self.sellable(now).saturating_sub(at_least_zero(self.shelf_allowance()))
     }
 
     /// Returns the units that were written off, without changes of the allowance.
@@ -202,16 +201,6 @@ impl Bucket {
         self.live(now) > 0 && self.unsold() > 0
     }
 
-    /// Returns the figures of a tracked item, of whose units `held` count as held.
-    pub(crate) fn shelf_figures(&self, held: u64) -> Option<ShelfFigures> {
-        let allowance = self.shelf?.allowance;
-        let shipped = self.shipped();
-        let on_hand = self.wanted().saturating_sub(allowance).saturating_sub_unsigned(shipped);
-        let promised = held.saturating_add(self.stock.sold()).saturating_sub(shipped);
-        let short = at_least_zero(signed(promised).saturating_sub(on_hand));
-        Some(ShelfFigures { shipped, on_hand, allowance, short })
-    }
-
     /// Returns whether a change would leave a tracked item as it is.
     pub(crate) fn has_shelf(&self, change: ShelfChange) -> bool {
         self.is_tracked()
@@ -223,12 +212,14 @@ impl Bucket {
     pub(crate) fn check_shelf(&self, field: &str, change: ShelfChange) -> Checked<()> {
         let ShelfChange { wanted, allowance, .. } = change;
         let raise = at_least_zero(wanted.saturating_sub_unsigned(self.stock.units()));
+        let in_pool = if self.is_pooled { self.stock.units_elsewhere() } else { 0 };
+        let wanted = wanted.saturating_add_unsigned(in_pool);
         if wanted > signed(QUANTITY_MAX) || self.stock.received().checked_add(raise).is_none() {
             return infeasible(field, Obstacle::LargestTotal);
         }
         // The shelf is fullest while nothing has shipped, and emptiest once every unit that can be
         // sold has shipped.
-        let sold_max = signed(self.stock.units()).max(wanted);
+        let sold_max = signed(self.stock.units().saturating_add(in_pool)).max(wanted);
         let on_hand_max = wanted.saturating_sub(allowance);
         let on_hand_min = on_hand_max.saturating_sub(sold_max);
         let excess_max = sold_max.saturating_sub(wanted);
@@ -248,7 +239,11 @@ impl Ledger {
     /// reader corrects that with [`ShelfFigures::with_shipped`].
     pub(crate) fn shelf_of(&self, item: ItemRef) -> Option<ShelfFigures> {
         let bucket = self.tracked(item)?;
-        let mut figures = bucket.shelf_figures(bucket.live(self.context.now.0))?;
+        let shelf = self.shelf_view(bucket);
+        let mut figures = shelf.figures(shelf.live(self.context.now.0))?;
+        if bucket.is_pooled {
+            return Some(figures);
+        }
         figures.shipped = figures.shipped.saturating_add(bucket.stock.units_elsewhere());
         if !self.follows(Rule::ShelfCountsDormantBuckets) {
             return Some(figures);
@@ -257,32 +252,53 @@ impl Ledger {
         Some(figures.with_shipped(unshipped.fold(figures.shipped, u64::saturating_sub)))
     }
 
+    /// Returns the units of a tracked item that are both for sale and on its shelf.
+    pub(crate) fn free_on_shelf(&self, first: &Bucket) -> u64 {
+        self.on_sale_with(first).saturating_sub(at_least_zero(first.shelf_allowance()))
+    }
+
     /// Makes an item tracked, and brings its total as near to the wanted one as its holds allow.
     /// Due holds count as held here, so the change needs no sweep.
     pub(crate) fn set_shelf(&mut self, change: ShelfChange) {
-        let ShelfChange { item, wanted, allowance } = change;
-        let counts_losses = self.follows(Rule::CountRecordsLosses);
-        let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
-        let old_total = bucket.stock.units();
+        let ShelfChange { item, wanted, allowance, region } = change;
+        let first = first_bucket(item);
+        let Some(bucket) = self.buckets.get(&first) else { return };
+        let lost = self.follows(Rule::CountRecordsLosses).then(|| bucket.lost_after(change));
+        let old_total = signed(bucket.stock.units());
         let promised = bucket.stock.held().saturating_add(bucket.stock.sold());
-        let total = signed(promised).max(wanted);
-        let excess = total.abs_diff(wanted);
+        let in_other_regions = self.shelf_view(bucket).available_in_others();
+        let total = signed(promised).saturating_sub_unsigned(in_other_regions).max(wanted);
+
+        let Some(bucket) = self.buckets.get_mut(&first) else { return };
         bucket.touch(&mut self.context);
-        let lost = counts_losses.then(|| bucket.lost_after(change));
         bucket.shelf = Some(TrackedShelf { allowance, lost });
-        bucket.stock.set_excess(excess);
-        let new_total = total.unsigned_abs();
-        let raise = new_total.saturating_sub(old_total);
-        let lower = old_total.saturating_sub(new_total);
-        self.shift_sole_total(item, raise, lower);
+        let raise = at_least_zero(total.saturating_sub(old_total));
+        let lower = at_least_zero(old_total.saturating_sub(total));
+        // The units that cover the old excess are the first to go.
+        self.shift_sole_total(item, raise, lower, region);
+        if let Some(bucket) = self.buckets.get_mut(&first) {
+            bucket.stock.set_excess(total.abs_diff(wanted));
+        }
     }
 
     /// Changes an item's total through its bucket 0, and gives the item a new revision. The units
-    /// of `lower` must be available.
-    fn shift_sole_total(&mut self, key: ItemRef, raise: u64, lower: u64) {
+    /// of `lower` must be available. The default region's quota follows, or in a pool that of
+    /// `region`.
+    fn shift_sole_total(
+        &mut self,
+        key: ItemRef,
+        raise: u64,
+        lower: u64,
+        region: Option<RegionOrdinal>,
+    ) {
         let Some(item) = self.touch_item(key) else { return };
         item.revise();
-        let region = item.region(None).map(|region| (*region.name).to_owned());
+        let region = if item.sells_from_one_bucket() {
+            item.region(None)
+        } else {
+            region.and_then(|ordinal| item.region_of(ordinal))
+        };
+        let region = region.map(|region| (*region.name).to_owned());
         self.shift_total(key, TotalDelta { raise, lower, region });
     }
 }

@@ -203,7 +203,8 @@ impl Ledger {
         let Some(item) = self.items.get(&key) else { return };
         let has_one_bucket = item.record.layout.len() == 1;
         let is_collapsed_here = item.is_collapsed() && item.record.home.is_some();
-        let can_be_counted = (has_one_bucket || is_collapsed_here) && self.hall(key).is_none();
+        let has_one_shelf = has_one_bucket || is_collapsed_here || self.has_pool(key);
+        let can_be_counted = has_one_shelf && self.hall(key).is_none();
         if can_be_counted && let Some(item) = self.touch_item(key) {
             item.revise();
         }

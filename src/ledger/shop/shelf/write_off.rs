@@ -1,7 +1,8 @@
 //! Returns that do not restock: the units leave the sale and never go on sale again.
 //!
 //! Only the home shard changes a total. Any bucket but 0 therefore counts such units as its own
-//! `written_off`, and its leader reports that running total with `NoteWriteOffs`.
+//! `written_off`, and its leader reports that running total with `NoteWriteOffs`. A pool does so
+//! in the same entry.
 
 use super::{ShelfChange, TrackedShelf};
 use crate::holds::bucket::Bucket;
@@ -9,7 +10,7 @@ use crate::holds::item::StoredItem;
 use crate::planted::{Fault, planted};
 use crate::shop::seats::UnitShare;
 use crate::validate::{Checked, require};
-use crate::{Answer, BucketId, Ledger, RecordAddress, Rule};
+use crate::{Answer, BucketId, BucketRef, Ledger, RecordAddress, Rule};
 
 impl Bucket {
     /// Returns whether this bucket has write-offs that it must still report to the home shard.
@@ -51,18 +52,29 @@ impl Ledger {
             return answer;
         }
         let item = key.item_ref();
+        let region = Some(bucket.region);
         if let Some(seats) = seats {
             bucket.block_returned(&seats, true, &mut self.context);
         } else if let Some(TrackedShelf { allowance, .. }) = bucket.shelf {
             // The new revision fails an older count, which would put the units back.
             let wanted = bucket.wanted().saturating_sub_unsigned(units);
-            self.set_shelf(ShelfChange { item, wanted, allowance });
+            self.set_shelf(ShelfChange { item, wanted, allowance, region });
         } else if key.bucket == BucketId(0) {
-            self.shift_sole_total(item, 0, units);
+            self.shift_sole_total(item, 0, units, region);
         } else {
-            bucket.stock.write_off(units);
+            self.write_off_in_other_bucket(key, units);
         }
         self.note_write_off(key, units);
         answer
+    }
+
+    fn write_off_in_other_bucket(&mut self, key: BucketRef, units: u64) {
+        // The successor in an exchange may have taken the very units that came back.
+        if self.has_pool(key.item_ref()) {
+            self.borrow(key, units);
+        }
+        if let Some(bucket) = self.buckets.get_mut(&key) {
+            bucket.stock.write_off(units);
+        }
     }
 }

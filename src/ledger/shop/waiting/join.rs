@@ -43,7 +43,7 @@ impl Ledger {
     #[inline]
     pub(crate) fn check_not_promised(&self, bucket: &Bucket) -> Checked<()> {
         let Some(list) = self.context.waiting.lists.get(&bucket.key) else { return Ok(()) };
-        let free = bucket.sellable(self.context.now.0);
+        let free = self.on_sale_with(bucket);
         let promised = if planted(Fault::DueUnitsSniped) { bucket.stock.available() } else { free };
         if list.first_covered_by(promised).is_none() {
             return Ok(());
@@ -54,8 +54,7 @@ impl Ledger {
     /// Returns the refusal of a sold-out item, with the units waited for if it has a list.
     #[inline]
     pub(crate) fn sold_out(&self, item: &StoredItem, bucket: &Bucket) -> Refusal {
-        let may_return =
-            bucket.may_return(self.context.now.0) || self.is_linked(bucket.key.item_ref());
+        let may_return = self.may_return_to(bucket) || self.is_linked(bucket.key.item_ref());
         if item.waiting_rules().is_none() && !self.context.waiting.has(bucket.key) {
             return Refusal::SoldOut { may_return };
         }

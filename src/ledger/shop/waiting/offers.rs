@@ -42,9 +42,11 @@ impl Ledger {
         self.serve_changed_lists(0);
     }
 
-    /// Serves the changed lists after `commands` commands of the entry.
+    /// Serves the changed lists after `commands` commands of the entry. A pool's units reach its
+    /// list by being balanced.
     #[inline]
     pub(crate) fn serve_changed_lists(&mut self, commands: usize) {
+        self.balance_pools();
         if !self.context.waiting.changed.is_empty() {
             let earned = u32::try_from(commands).unwrap_or(u32::MAX);
             let earned = earned.saturating_mul(STEPS_PER_COMMAND);
@@ -53,6 +55,7 @@ impl Ledger {
             self.serve_lists(budget);
             // An offer can sweep a cart, whose lines then free units for other lists.
             while self.settle_carts() {
+                self.balance_pools();
                 self.serve_lists(budget);
             }
         }

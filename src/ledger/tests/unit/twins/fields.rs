@@ -80,6 +80,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         placed_in_runs: _,
         spread_changes: _,
         // Of one entry only, or a switch.
+        changed_pools: _,
         touched_buckets: _,
         touched_items: _,
         erased_lines: _,
@@ -128,6 +129,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         // Derived. The slots' indexes of keys, buyers and deadlines are compared by their readers.
         stock,
         is_book,
+        is_pooled,
         tenant_hash,
         hall,
         holds,
@@ -157,7 +159,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
     let counts = (counts, Vec::from_iter(slots.map(|slot| holds.slots.next_sequence(slot))));
     (
         stock.derived(),
-        (is_book, tenant_hash),
+        (is_book, is_pooled, tenant_hash),
         hall,
         counts,
         hours,
