@@ -4,13 +4,13 @@
 use clap::{ArgGroup, Args};
 use holdfast_client::api::AdjustmentList;
 use holdfast_client::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
-use holdfast_client::{CallError, Client, Problem};
+use holdfast_client::{CallError, Client, ItemInfo, Problem};
 use http::Method;
 use serde_json::{Value, json};
 
 use super::barcodes::note_barcode;
 use super::includes::unchanged_parts;
-use super::outline::{decode_item, find_item, parts_of};
+use super::outline::{decode_item, find_item, is_on_one_shard, is_spread, parts_of};
 use super::sheet::print_note;
 use crate::CliError;
 use crate::json::without_nulls;
@@ -153,8 +153,8 @@ impl AdjustArgs {
                 if let Some(note) = unchanged_parts(&item, &parts) {
                     print_note(&note, console);
                 }
-                if decode_item(&body).is_ok_and(|it| it.collapsed && it.short > Some(0)) {
-                    print_note(UNMARKED_SHORTAGE, console);
+                if let Ok(item) = decode_item(&body) {
+                    note_losses(&item, delta.is_none_or(|delta| delta < 0), console);
                 }
                 if let Some(units @ 1..) = delta.filter(|_| !protect) {
                     note_open_delivery(&body, region.as_deref(), units, console);
@@ -199,6 +199,23 @@ impl AdjustArgs {
 const UNMARKED_SHORTAGE: &str = "the item is short, and no missing unit sells again. Sales in its \
     dormant buckets are never marked `short`, so the packing list can promise more than the shelf \
     has";
+
+/// Names the consequences of missing units that the item's figures do not show.
+fn note_losses(item: &ItemInfo, may_have_lowered: bool, console: Console) {
+    if item.collapsed && !is_on_one_shard(item) && item.short > Some(0) {
+        print_note(UNMARKED_SHORTAGE, console);
+    }
+    let floors: u64 = item.regions.values().map(|region| region.floor).sum();
+    // A floor falls only until the floors equal the total.
+    if may_have_lowered && is_spread(item) && floors == item.total {
+        let note = format!(
+            "the floors now take the whole total, and any that exceeded it have fallen for good. \
+             `holdfast item regions {}` shows and sets them",
+            shell_quote(&item.item)
+        );
+        print_note(&note, console);
+    }
+}
 
 /// Says that a delivery has not raised its region's floor.
 fn note_open_delivery(item: &Value, region: Option<&str>, units: i64, console: Console) {

@@ -66,16 +66,16 @@ impl CollapseArgs {
 }
 
 /// Names the limits of an item that has several buckets.
-pub(super) fn spread_note(item: &str, has_local_regions: bool) -> String {
-    let of_orders = if has_local_regions {
-        ""
+pub(super) fn spread_note(item: &str, is_on_one_shard: bool) -> String {
+    let limits = if is_on_one_shard {
+        "an item with several regions cannot have a waiting list."
     } else {
-        " An order with it has at most 32 lines, and cannot be edited or confirmed late, and no \
-         change or exchange can add it, unless it is created with --local-regions."
+        "a spread item cannot be counted or have a waiting list. An order with it has at most 32 \
+         lines, and cannot be edited or confirmed late, and no change or exchange can add it, \
+         unless it is created with --local-regions."
     };
     format!(
-        "a spread item cannot be counted or have a waiting list.{of_orders} After the sale, \
-         `holdfast item collapse {}` ends these limits",
+        "{limits} After the sale, `holdfast item collapse {}` ends these limits",
         shell_quote(item)
     )
 }

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::barcodes::note_barcode;
 use super::collapse::spread_note;
 use super::includes::spelled;
-use super::outline::{ForcedPause, decode_item, is_spread};
+use super::outline::{ForcedPause, decode_item, is_on_one_shard, is_spread};
 use super::rules::RuleArgs;
 use super::{find, floors, layout, mode};
 use crate::CliError;
@@ -132,7 +132,7 @@ async fn create(
         ));
     }
     if let Some(made) = decode_item(&made.body).ok().filter(is_spread) {
-        console.message(&format!("note: {}", spread_note(item, made.local_regions)));
+        console.message(&format!("note: {}", spread_note(item, is_on_one_shard(&made))));
     }
     let created = Box::pin(mode::on_every_shard(client, made, put)).await?;
     // The item is stored, so a failure of this read must not fail the command.

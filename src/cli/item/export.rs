@@ -13,7 +13,7 @@ use holdfast_client::{CallError, Client, StockRow};
 use holdfast_server::whole_file::write_whole;
 use serde_json::{Map, Value};
 
-use super::outline::{decode_item, decode_stock, is_spread};
+use super::outline::{decode_item, decode_stock, sells_on_several_shards};
 use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::sheet::guard::UserCell;
@@ -173,9 +173,10 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     for_each_listed(client, &path, async |item: &Value| {
         let info = decode_item(item)?;
         bundles += usize::from(!info.includes.is_empty());
-        match is_spread(&info) {
-            false => items.push((info.item, info.revision)),
-            true => left_out += 1,
+        if sells_on_several_shards(&info) {
+            left_out += 1;
+        } else {
+            items.push((info.item, info.revision));
         }
         Ok(())
     })
@@ -206,8 +207,8 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     }
     if left_out > 0 {
         console.message(&format!(
-            "note: left out {} with sections or several buckets, which cannot be counted. A spread \
-             item can be after `holdfast item collapse`",
+            "note: left out {} with sections or on several shards, which cannot be counted. A \
+             spread item can be after `holdfast item collapse`",
             counted(left_out, "item")
         ));
     }

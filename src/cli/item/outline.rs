@@ -56,6 +56,15 @@ pub(super) fn is_spread(item: &ItemInfo) -> bool {
     item.layout.buckets.len() > 1 && !item.collapsed
 }
 
+/// Returns whether buckets on several shards take new holds. Such an item has no shelf to count.
+pub(super) fn sells_on_several_shards(item: &ItemInfo) -> bool {
+    is_spread(item) && !is_on_one_shard(item)
+}
+
+pub(super) fn is_on_one_shard(item: &ItemInfo) -> bool {
+    item.layout.buckets.iter().all(|bucket| bucket.shard == item.layout.home_shard)
+}
+
 /// Returns the number of buckets that take new holds, unless they are in several regions.
 pub(super) fn buckets_of(item: &ItemInfo) -> Option<usize> {
     if item.collapsed {

@@ -66,8 +66,11 @@ pub(super) async fn read_current(
     let stock = client.find(&(availability_path(item) + "&detail=buckets")).await?;
     let Some(stock) = stock else { return Ok(None) };
     let (_, mut reading) = ShelfReading::of(&stock)?;
-    let is_spread = list_in(&stock["buckets"]).len() > 1 && !is_collapsed(client, item).await?;
-    reading.is_countable &= !is_spread;
+    let buckets = list_in(&stock["buckets"]);
+    let has_several_shards = buckets.windows(2).any(|pair| pair[0]["shard"] != pair[1]["shard"]);
+    if has_several_shards && !is_collapsed(client, item).await? {
+        reading.is_countable = false;
+    }
     Ok(Some(reading))
 }
 

@@ -6,7 +6,7 @@
 use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX};
 use holdfast_client::{CallError, Client, ItemInfo, StockRow, path_segment};
 
-use crate::item::outline::{is_spread, read_stock};
+use crate::item::outline::{read_stock, sells_on_several_shards};
 use crate::item::sheet::cells::excerpt;
 use crate::item::sheet::columns::STOCK_COLUMNS;
 use crate::item::sheet::list::SheetRow;
@@ -54,7 +54,7 @@ pub(super) async fn of_item(
     let sold = row.stock[2].unwrap_or(0);
     let mut notes = Vec::new();
     // A spread item is never tracked, and reading its stock would need all its shards.
-    let may_change_shelf = total != current && !is_spread(item);
+    let may_change_shelf = total != current && !sells_on_several_shards(item);
     if disagreement(row, total, &StockRow::default()).is_some()
         || (total >= current && sold > 0)
         || may_change_shelf

@@ -198,8 +198,8 @@ impl CountRun<'_> {
         let refuse = |reason: &str| Err(CountOutcome::Refused { reason: reason.to_owned() });
         if !item.is_countable {
             return refuse(
-                "an item with sections or several buckets cannot be counted. A spread item can be \
-                 after `holdfast item collapse`",
+                "an item with sections or on several shards cannot be counted. A spread item can \
+                 be after `holdfast item collapse`",
             );
         }
         let present = CountBasis { shipped: item.shipped, revision: item.revision };

@@ -12,7 +12,9 @@ impl DistantShop {
 #[test]
 fn write_offs_leave_the_total_once_however_their_reports_arrive() {
     for (distance, arrivals) in [(1, [0, 0, 1, 0]), (1, [1, 0, 1, 1]), (0, [0, 1, 0, 1])] {
-        let mut shop = DistantShop::new(&[("a", distance)]);
+        // From version 11 on, the buckets of one shard report in the same entry.
+        let version = if distance == 0 { SchemaVersion::TENTH } else { SchemaVersion::NEWEST };
+        let mut shop = DistantShop::of(version, &CATALOG, &[("a", distance)]);
         let (line, own) = (shop.sell("a*9").1[0], shop.shard(distance));
         let reports = [2, 3].map(|units| {
             granted(shop.send(shop.give_back(line, Some(units), WRITE_OFF)));
@@ -31,7 +33,7 @@ fn write_offs_leave_the_total_once_however_their_reports_arrive() {
 }
 
 #[test]
-fn floor_falls_with_its_quota_in_the_regions_own_bucket_too() {
+fn floor_that_the_total_forces_down_falls_in_the_regions_own_bucket_too() {
     let mut shop = DistantShop::new(&[]);
     let early = shop.sell("a*3").1[0];
     shop.spread("a", 1);
@@ -39,20 +41,20 @@ fn floor_falls_with_its_quota_in_the_regions_own_bucket_too() {
     for line in [early, shop.sell("a*5").1[0]] {
         shop.grant(shop.give_back(line, None, WRITE_OFF));
     }
-    assert_eq!((shop.sums("a"), shop.plans()), ([192, 192, 0, 0], vec![(97, 97), (95, 95)]));
+    assert_eq!((shop.sums("a"), shop.plans()), ([192, 192, 0, 0], vec![(98, 98), (94, 94)]));
     let floor = |distance| {
         let buckets = shop.ledger(shop.shard(distance)).buckets_of(early.item_ref());
         buckets.map(|it| it.stock.floor()).sum::<u64>()
     };
-    assert_eq!([0, 1].map(floor), [97, 95]);
+    assert_eq!([0, 1].map(floor), [98, 94]);
 }
 
 #[test]
-fn write_off_of_borrowed_units_lowers_the_other_quotas_and_closes_no_region() {
+fn write_off_of_borrowed_units_lowers_the_other_quotas_and_keeps_the_floor() {
     let mut shop = DistantShop::new(&[("a", 1)]);
     shop.plan("a", [(198, 0), (2, 2)], 1);
     let line = shop.sell("a*5").1[0];
     shop.grant(shop.give_back(line, None, WRITE_OFF));
-    assert_eq!((shop.sums("a"), shop.plans()), ([195, 195, 0, 0], vec![(195, 0), (0, 0)]));
+    assert_eq!((shop.sums("a"), shop.plans()), ([195, 195, 0, 0], vec![(193, 0), (2, 2)]));
     shop.sell("a");
 }
