@@ -114,6 +114,42 @@ impl SpreadShop {
         Command::DefineSpread(DefineSpread { define, ..spread })
     }
 
+    /// Adds the bundle `kit` of one `part`. Each has 4 units in the floors of the local regions
+    /// `eu` and `us`. Returns an American's placement of one kit.
+    pub(crate) fn add_kit(&mut self, part: &ItemName) -> Place {
+        let mut bundle = Definition::default();
+        bundle.settings.includes = Some(vec![BundlePart { item: part.item.clone(), quantity: 1 }]);
+        for (name, definition) in [(part.clone(), Definition::default()), (named("kit"), bundle)] {
+            let home = self.homes().of(name.borrowed());
+            let define =
+                Define { name: name.clone(), total: Some(8), definition, ..Define::default() };
+            let mut spread = DefineSpread { define, ..DefineSpread::default() };
+            for region in ["eu", "us"] {
+                let plan = RegionPlan { quota: 4, floor: 4, buckets: 1 };
+                spread.define.regions.insert(region.into(), plan);
+                spread.shards.insert(region.into(), vec![home]);
+            }
+            self.accept(Command::DefineSpread(spread));
+            let view = self.view(name);
+            let first = BucketRef { home: view.home, item: view.number, bucket: BucketId(0) };
+            if self.levels_at(first)[1].free == 0 {
+                let (from, to) = (first, BucketId(1));
+                let (acked, if_sent, same_region, bound) = (0, 0, false, TOTAL);
+                let send = SendStock { from, to, quantity: 4, acked, if_sent, same_region, bound };
+                self.enter(home, Command::SendStock(send));
+            }
+        }
+        self.settle();
+        self.one("kit", "us", "ann", "kit")
+    }
+
+    /// Returns the sold units of each bucket of an item.
+    pub(crate) fn sold_of(&self, name: &ItemName) -> Vec<u64> {
+        let view = self.view(name.clone());
+        let first = BucketRef { home: view.home, item: view.number, bucket: BucketId(0) };
+        self.levels_at(first).iter().map(|level| level.sold).collect()
+    }
+
     fn homes(&self) -> Homes {
         Homes::among(&self.ledgers)
     }
@@ -169,9 +205,7 @@ impl SpreadShop {
     pub(crate) fn cart(&self, own: &Place, lines: &[&Place]) -> CartOrder {
         let lines = lines.iter().copied().cloned().collect();
         let mut order = CartOrder { cart: own.clone(), lines };
-        order.expand(|_, it| {
-            shop::paid::includes_of(shop::paid::Shards::Offline(&self.ledgers), &it.name)
-        });
+        shop::paid::add_parts(shop::paid::Shards::Offline(&self.ledgers), &mut order);
         order
     }
 
@@ -207,7 +241,11 @@ impl SpreadShop {
             Destination::Home(name) | Destination::Owner(ScopeRef { name, .. }) => {
                 self.homes().of(name)
             }
-            Destination::Bucket(at, _) => ShardId((at.home.0 + at.bucket.0) % 2),
+            Destination::Bucket(at, _) => {
+                let item = self.ledgers.iter().find_map(|it| it.item_by_number(at.home, at.item));
+                let bucket = item.and_then(|it| it.buckets.get(usize::from(at.bucket.0)).copied());
+                bucket.map_or(ShardId((at.home.0 + at.bucket.0) % 2), |it| it.shard)
+            }
             Destination::Item(item) => item.home,
             Destination::Unspecified => panic!("{command:?} has no shard"),
         }

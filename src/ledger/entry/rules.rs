@@ -188,6 +188,8 @@ rules! {
         /// Before, a lower total cut the last regions' quotas and floors, and a write-off its own
         /// region's floor, even if other quotas were above their floors.
         QuotasFallBeforeFloors,
+        /// Before, a bundle took every part from the part's default region.
+        PartTakesRegionOfLine,
     }
 }
 

@@ -71,7 +71,7 @@ impl Ledger {
     /// Sums the lines that take the bucket of the dry one.
     fn lack_of_lines(&self, tenant: &str, lines: &[WholeLine], dry: &DryLine) -> Option<Lack> {
         let (key, item) = self.named(NameRef { tenant, item: &dry.item })?;
-        // Any other line is a part of that one, and has no region.
+        // Any other line is a part of that one. It has no region unless its item is pooled.
         let own = lines.get(dry.line).filter(|line| line.items().any(|name| name == dry.item));
         let bucket = item.bucket_of_line(key, own.and_then(|line| line.region.as_deref()));
         let with_choice = own.filter(|line| line.has_from());

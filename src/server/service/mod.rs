@@ -23,7 +23,7 @@ mod tests;
 mod volumes;
 
 pub(crate) use access::SURVEY_TIMEOUT;
-pub(crate) use carts::bundles::needs_parts;
+pub(crate) use carts::bundles::{PartRegions, needs_parts};
 pub(crate) use carts::extension::PausedLine;
 pub(crate) use carts::obstacle::CartObstacle;
 pub(crate) use carts::shipping::ShipReach;

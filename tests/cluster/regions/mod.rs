@@ -4,6 +4,7 @@
 
 mod floor_model;
 mod floors;
+mod kits;
 mod lasting;
 mod local;
 
@@ -31,6 +32,10 @@ pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
     local::choice_borrows_before_it_passes_over_an_item,
     local::limit_counts_in_each_region_and_a_part_across_all,
     local::orders_stay_editable_through_a_collapse,
+    kits::part_takes_the_region_of_its_line_through_every_door,
+    kits::late_and_recorded_payments_take_the_region,
+    kits::stock_of_a_bundle_counts_the_floors_that_it_can_sell,
+    kits::limit_of_a_part_counts_in_each_region_also_after_its_collapse,
 ];
 
 /// Turns `cam@us=2 cap` into a list of lines.

@@ -249,7 +249,7 @@ impl Ledger {
         hashes: KeyHashes,
         place: PlaceRef<'_>,
     ) -> Checked<LocatedKey<'_>> {
-        let scope = place.key_scope();
+        let scope = self.in_expected_region(place).key_scope();
         let found = self.locate(hashes, scope)?;
         let (location, item, bucket) = found;
         let has_record = location.sequence.is_some();

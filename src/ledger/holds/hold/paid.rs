@@ -131,6 +131,7 @@ impl Ledger {
 
     /// Finds the holds of a paid placement, and decides the key and options that it is stored with.
     pub(crate) fn resolve_paid(&self, request: PlaceRef<'_>) -> Checked<ResolvedSale<'_>> {
+        let request = self.in_expected_region(request);
         let found = self.locate(self.hashes(request.buyer, request.key), request.key_scope())?;
         let own = HoldRef::at(found);
         let mut place = request.owned();

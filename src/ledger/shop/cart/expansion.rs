@@ -20,7 +20,7 @@ impl Place {
         matches!(self.options.bundle.as_deref(), Some(BundleRole::Line { .. }))
     }
 
-    /// Returns the line for one part of this placement's bundle, in the part's default region.
+    /// Returns the line for one part of this placement's bundle. `part_regions.rs` adds its region.
     fn line_for(&self, part: &BundlePart) -> Place {
         let bundle = Some(Box::new(BundleRole::Part));
         Place {

@@ -225,8 +225,13 @@ impl Ledger {
     }
 
     /// Returns the terms of a whole cart's lines. A line with `from` has its first item's site.
-    pub(super) fn local_terms(&self, cart: PlaceRef<'_>, request: u64) -> Checked<CartTerms> {
-        let lines = cart.whole_lines();
+    pub(super) fn local_terms(
+        &self,
+        cart: PlaceRef<'_>,
+        new: NewLines<'_>,
+        request: u64,
+    ) -> Checked<CartTerms> {
+        let lines = new.lines;
         let has_from = lines.iter().any(|line| line.has_from());
         let ability = cart.sole_command_for(lines.len(), has_from);
         let order = cart.order();
@@ -247,6 +252,6 @@ impl Ledger {
         if order.is_some() {
             items.life_ms = u64::MAX;
         }
-        Ok(CartTerms { request, ..items.terms_of(cart.new_lines(), ability)? })
+        Ok(CartTerms { request, ..items.terms_of(new, ability)? })
     }
 }

@@ -27,6 +27,7 @@ mod line_set;
 pub(crate) mod local;
 mod lost_returns;
 pub(crate) mod new_lines;
+mod part_regions;
 mod plain;
 mod recovery;
 mod returns;

@@ -152,14 +152,16 @@ impl Ledger {
         let mut lines = requested.to_vec();
         let mut expansion = Expansion::default();
         for (number, line) in (0..=u8::MAX).zip(requested) {
-            let parts = self.includes_of(NameRef { tenant, item: &line.item }).unwrap_or_default();
+            let name = NameRef { tenant, item: &line.item };
+            let parts = self.includes_of(name).unwrap_or_default();
             let role = |includes| Box::new(BundleRole::Line { includes, parts: Vec::new() });
             lines[usize::from(number)].bundle = fingerprint(parts).map(role);
             for part in parts {
                 let item = part.item.clone();
                 let quantity = line.quantity.saturating_mul(part.quantity);
+                let region = self.region_for_local_part(name, line.region.as_deref(), &item);
                 let bundle = Some(Box::new(BundleRole::Part));
-                lines.push(WholeLine { item, quantity, bundle, ..WholeLine::default() });
+                lines.push(WholeLine { item, quantity, region, bundle, ..WholeLine::default() });
                 expansion.lines.push(AddedLine { of: Some(number), each: part.quantity });
             }
         }

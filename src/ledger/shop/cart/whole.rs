@@ -52,11 +52,13 @@ impl Ledger {
         let limits = cart.name.cart_limits();
         require(cart.whole_lines().len() <= limits.lines_max, "lines", limits.lines_rule)?;
         self.check_not_split(cart)?;
-        let mut terms = self.local_terms(cart, request)?;
+        let lines = self.lines_with_part_regions(cart);
+        let new = NewLines { lines: &lines, ..cart.new_lines() };
+        let mut terms = self.local_terms(cart, new, request)?;
         if let Some(predecessor) = cart.options.predecessor() {
             self.plan_handover(cart, predecessor, plan)?;
         }
-        self.plan_lines(cart.new_lines(), &mut terms, plan)?;
+        self.plan_lines(new, &mut terms, plan)?;
         self.plan_cart_role(cart, &CartRole::Cart(terms), item, plan)?;
         if cart.order().is_some() {
             check_size(&plan.parts)?;

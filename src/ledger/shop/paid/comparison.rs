@@ -392,7 +392,7 @@ impl<'a> SalesMatch<'a> {
             self.repaired.extend(replaces);
             return;
         }
-        let region = member.hold.as_ref().map(|hold| hold.region.clone());
+        let region = member.region.clone();
         let seats = member.hold.as_ref().map(seats_of).unwrap_or_default().to_vec();
         let anchor = facts.carts.anchors[&member.cart];
         let scope = KeyScope { name, region, ..anchor.scope.clone() };

@@ -63,7 +63,7 @@ use self::sequence::PaymentRank;
 pub use self::sequence::SeatQueue;
 use self::shards::is_sold;
 pub use self::shards::{
-    Shards, cart_id, hold_by_id, hold_of, includes_of, receipt, seats_of, unit_ids,
+    Shards, add_parts, cart_id, hold_by_id, hold_of, includes_of, receipt, seats_of, unit_ids,
 };
 pub use self::spelling::{is_digits, is_scientific, key_family, loose};
 pub use self::successors::{PredecessorName, SalePredecessor};

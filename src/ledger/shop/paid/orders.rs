@@ -22,6 +22,8 @@ pub struct CartMember {
     pub name: Option<ItemName>,
     /// `None` if it is lost or forgotten.
     pub hold: Option<HoldView>,
+    /// `None` if the default region must be assumed. An absent part has that of its bucket.
+    pub(super) region: Option<String>,
     /// Whether `hold` is the line's substitute from an earlier recovery.
     pub(super) is_substitute: bool,
     /// The row that stands for the member. Only [`PurchaseCarts`] sets it.
@@ -39,6 +41,7 @@ impl CartMember {
             line: None,
             name: Some(cart.name.clone()),
             hold: Some(cart.clone()),
+            region: Some(cart.region.clone()),
             is_substitute: false,
             row: None,
             is_part: false,
@@ -50,19 +53,26 @@ impl CartMember {
     fn find_line(ledgers: Shards<'_>, cart: &HoldView, index: usize, line: &LineRef) -> CartMember {
         let hold = ledgers.line(line);
         let name = ledgers.find(|ledger| ledger.name_at(line.site.bucket));
+        let is_part = index >= cart.requested_lines();
+        let mut region = hold.as_ref().map(|hold| hold.region.clone());
+        if region.is_none() && is_part {
+            region = ledgers.find(|it| it.sole_region_of(line.site.bucket).map(str::to_owned));
+        }
         let mut member = CartMember {
             cart: cart.id,
             line: Some(index),
             name,
             hold,
+            region,
             is_substitute: false,
             row: None,
-            is_part: index >= cart.requested_lines(),
+            is_part,
             is_lost: false,
         };
         if !member.is_sold()
             && let Some(substitute) = member.sold_substitute(ledgers, cart)
         {
+            member.region = Some(substitute.region.clone());
             member.hold = Some(substitute);
             member.is_substitute = true;
         }
@@ -73,11 +83,16 @@ impl CartMember {
     fn sold_substitute(&self, ledgers: Shards<'_>, cart: &HoldView) -> Option<HoldView> {
         let scope = KeyScope {
             name: self.name.clone()?,
-            region: self.hold.as_ref().map(|hold| hold.region.clone()),
+            region: self.region.clone(),
             buyer: cart.buyer.clone(),
             key: self.substitute_key(),
         };
-        hold_of(ledgers, &scope).filter(is_sold)
+        let sold = hold_of(ledgers, &scope).filter(is_sold);
+        if sold.is_some() || self.hold.is_some() || self.region.is_none() {
+            return sold;
+        }
+        // An earlier recovery may have lacked the part's bucket, and assumed the default region.
+        hold_of(ledgers, &KeyScope { region: None, ..scope }).filter(is_sold)
     }
 
     pub(super) fn is_sold(&self) -> bool {

@@ -1,9 +1,11 @@
 //! Reads all shards of a cluster, one short read at a time.
 
-use crate::shop::cart::{BundlePart, LineRef, RECOVERY_NOTE};
+use crate::shop::cart::{BundlePart, CartOrder, LineRef, RECOVERY_NOTE};
 use crate::shop::history::{FetchedRows, KnownRecords, MissListener};
 use crate::shop::seats::UnitIds;
-use crate::{HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Receipt, ShardId};
+use crate::{
+    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Receipt, Rule, ShardId,
+};
 
 /// Passes one shard's ledger to a function.
 type ReplicaReader<'a> = dyn Fn(ShardId, &mut dyn FnMut(&Ledger)) + Sync + 'a;
@@ -128,6 +130,16 @@ impl<'a> Shards<'a> {
 pub fn includes_of(ledgers: Shards<'_>, name: &ItemName) -> Vec<BundlePart> {
     let parts = ledgers.at_home(name, |ledger| Some(ledger.includes_of(name.borrowed())?.to_vec()));
     parts.unwrap_or_default()
+}
+
+/// Adds the parts of an order's bundles, as a node of the cluster would.
+pub fn add_parts(ledgers: Shards<'_>, order: &mut CartOrder) {
+    order.expand(|_, place| includes_of(ledgers, &place.name));
+    // One upgraded shard suffices, as an idle one keeps old rules.
+    let since = Rule::PartTakesRegionOfLine.since();
+    if ledgers.any(|ledger| ledger.schema().max(ledger.rules_version()) >= since) {
+        order.name_part_regions(|name, read| ledgers.at_home(&name.owned(), read));
+    }
 }
 
 /// Returns the region that a placement with this scope has used, unless its item is unknown.

@@ -26,6 +26,7 @@ mod link_model;
 mod links;
 mod long_lists;
 mod orders;
+mod part_regions;
 pub(crate) mod read_counter;
 mod recoveries;
 mod regions;

@@ -3,15 +3,21 @@
 //! The local replicas supply `includes`. If they lag, the bundle's leader refuses with its own
 //! `includes` before anything is taken, and the attempt is repeated with those.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
-use holdfast_ledger::{Answer, HoldView, ItemName, ItemRef, NameRef, Query, Refusal};
+use holdfast_ledger::{
+    Answer, HoldView, ItemName, ItemRef, Ledger, NameRef, Place, Query, Refusal, RegionInfo, Rule,
+};
 
 use super::{CartError, StepOrigins, pause};
 use crate::runtime::Instant;
 use crate::service::gateway::Gateway;
 use crate::shard::{Outcome, Reply};
+
+/// The regions in which a bundle takes a part. `None` is the part's default region.
+pub(crate) type PartRegions = BTreeSet<Option<String>>;
 
 /// Returns whether the reply to a placement without lines shows that it must be placed as a cart.
 #[inline]
@@ -37,6 +43,22 @@ impl Gateway {
         read.flatten().unwrap_or_default()
     }
 
+    /// Returns the regions of a part in which a bundle's open regions take it, as this node's
+    /// replicas show them. `None` stands for the part's default region.
+    pub(crate) fn regions_for_part(&self, bundle: &[RegionInfo], part: NameRef<'_>) -> PartRegions {
+        let open = || bundle.iter().filter(|region| !region.closed);
+        let read = |home: &Ledger| {
+            open().map(|region| home.region_for_part(part, &region.name)).collect_tree()
+        };
+        if self.parts_take_regions()
+            && open().next().is_some()
+            && let Some(regions) = self.read_local(self.home_of(part), read)
+        {
+            return regions;
+        }
+        BTreeSet::from([None])
+    }
+
     /// Runs attempts until one has the right parts, and leaves those in `order`.
     pub(super) async fn drive_expanded(
         &self,
@@ -50,6 +72,8 @@ impl Gateway {
                 None if place.name.stock_item().is_none() => Vec::new(),
                 None => self.local_includes(place.name.borrowed()),
             });
+            self.catch_up_on_unknown_items(order, deadline).await;
+            self.name_part_regions(order);
             let (outcome, origins) = self.attempt_cart(order, deadline).await?;
             if let CartOutcome::OtherParts(cart) = outcome {
                 return Box::pin(self.resume(order, cart, deadline)).await;
@@ -61,6 +85,29 @@ impl Gateway {
             };
             if !repeats {
                 return Ok((outcome, origins));
+            }
+        }
+    }
+
+    fn parts_take_regions(&self) -> bool {
+        self.node.schema() >= Rule::PartTakesRegionOfLine.since()
+    }
+
+    fn name_part_regions(&self, order: &mut CartOrder) {
+        if self.parts_take_regions() {
+            order.name_part_regions(|name, read| self.read_local(self.home_of(name), read)?);
+        }
+    }
+
+    /// Waits for the replicas that lack an item of a cart with parts. They cannot tell its regions.
+    async fn catch_up_on_unknown_items(&self, order: &CartOrder, deadline: Instant) {
+        if !order.lines.iter().any(Place::is_part) || !self.parts_take_regions() {
+            return;
+        }
+        for (_, Place { name, .. }) in order.parts() {
+            if name.stock_item().is_some() && self.has_item(name.borrowed()) == Some(false) {
+                // The attempt needs the same leader, and reports its failure.
+                let _ = self.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await;
             }
         }
     }
@@ -110,6 +157,7 @@ impl Gateway {
             }
         }
         let refused = order.expand_as(&cart, item_at);
+        self.name_part_regions(order);
         self.drive(order, CartDriver::resume(order, cart, refused), deadline).await
     }
 }

@@ -6,7 +6,7 @@ use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::shop::paid::Shards::Offline;
 use holdfast_ledger::shop::paid::{
-    PaidSale, hold_by_id, includes_of, members_of, order_from, seats_of, unit_ids, with_parts,
+    PaidSale, add_parts, hold_by_id, members_of, order_from, seats_of, unit_ids, with_parts,
 };
 use holdfast_ledger::shop::seats::UnitChoice;
 use holdfast_ledger::{Command, HoldId, HoldState, HoldView, Homes, Ledger, Place, SetOrderBook};
@@ -20,7 +20,7 @@ impl SalePlacer<'_> {
     pub(super) fn place_order(&mut self, rows: &[&PaidSale]) -> Result<Vec<Vec<HoldId>>, String> {
         let mut order = order_from(self.shards(), rows)?;
         recall_for(self.ledgers, self.filed, &order.cart)?;
-        order.expand(|_, place| includes_of(Offline(self.ledgers), &place.name));
+        add_parts(Offline(self.ledgers), &mut order);
         let homes = Homes::among(self.ledgers);
         if let Some(ability) = order.sole_command_for().filter(|_| !homes.keeps_tenants_whole()) {
             return Err(format!("an order with {ability} needs a cluster founded with --shop"));

@@ -1,7 +1,7 @@
 //! Takes the units of a paid bundle again, with its parts, as a cart that can later be returned.
 
 use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
-use holdfast_ledger::shop::paid::{Shards, includes_of};
+use holdfast_ledger::shop::paid::{Shards, add_parts};
 use holdfast_ledger::{Answer, Command, HoldId, HoldView, Place, Refusal, ShardId, UnixMs};
 
 use super::placing::SalePlacer;
@@ -11,9 +11,8 @@ use crate::offline::recover::pause::apply_command;
 impl SalePlacer<'_> {
     /// Sells a bundle and all its parts, or nothing.
     pub(super) fn sell_bundle(&mut self, place: Place) -> Result<HoldId, String> {
-        let includes = includes_of(Shards::Offline(self.ledgers), &place.name);
         let mut order = CartOrder { cart: place, lines: Vec::new() };
-        order.expand(|_, _| includes.clone());
+        add_parts(Shards::Offline(self.ledgers), &mut order);
         // After a collapse, the cart's own key decides its bucket.
         let mut probe = order.cart.probe();
         if let Command::Place(place) = &mut probe {

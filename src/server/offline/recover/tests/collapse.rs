@@ -4,8 +4,8 @@
 mod shop;
 
 use holdfast_ledger::{
-    Answer, ChangeOrder, Collapse, Command, HomeRule, Mode, OrderBook, Place, Refusal,
-    RestoredShard, ReturnOptions, ReturnedUnits, SetMode,
+    Answer, ChangeOrder, Collapse, Command, HomeRule, ItemName, Mode, OrderBook, Place, Refusal,
+    RestoredShard, ReturnOptions, ReturnedUnits, SetMode, home_shard,
 };
 
 use self::shop::{REGIONS, SpreadShop, TOTAL, change, named, pay, return_one, scope_of};
@@ -323,5 +323,35 @@ fn write_off_leaves_the_total_once_whichever_shard_has_lost_it() {
         shop.accept(damaged.clone());
         shop.resume();
         assert_eq!(missing(&shop), [1; 3], "{of_home} {of_other}");
+    }
+}
+
+/// The part is on another shard than its bundle, so a cut can lose it alone.
+#[test]
+fn part_is_restored_once_and_in_its_region_wherever_the_logs_end() {
+    let mut names = (0..).map(|n| ItemName { tenant: "t".into(), item: format!("cam-{n}") });
+    let beside_book = home_shard(OrderBook::of("t"), 2);
+    let cam = names.find(|it| home_shard(it.borrowed(), 2) == beside_book).expect("some name");
+    for (as_order, is_old) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut shop = shop(HomeRule::Item);
+        let kit = shop.add_kit(&cam);
+        let start = shop.log.len();
+        let mut request = if as_order { shop.order(&[&kit]) } else { shop.cart(&kit, &[]) };
+        if is_old {
+            request.lines.last_mut().expect("the part").region = None;
+        }
+        let cart = shop.gather(&request);
+        shop.pay_cart(&cart);
+        for (of_home, of_other) in shop.ends_from(start) {
+            let mut cut = shop.cut(of_home, of_other);
+            let [first, second] = [(); 2].map(|()| cut.restore(&[row(&kit, as_order)]));
+            let sold = cut.sold_of(&cam);
+            let text = format!("{as_order} {is_old} {of_home} {of_other}: {first:?} {second:?}");
+            // A wholly lost sale from before the upgrade gets new lines.
+            assert!(sold[0] + sold[1] <= 1 && (is_old || sold[0] == 0), "{sold:?} {text}");
+            if first.sales.unfit.is_empty() {
+                assert_eq!((sold[0] + sold[1], second.sales.known), (1, 1), "{text}");
+            }
+        }
     }
 }
