@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use holdfast_client::api::{ProblemKind, SaleState, SoldOutItem};
 use holdfast_ledger::shop::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
-use holdfast_ledger::{Found, ItemName, NameRef, Query, RegionInfo, SchemaVersion};
+use holdfast_ledger::{Found, ItemName, ItemView, NameRef, Query, RegionInfo, SchemaVersion};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -16,6 +16,7 @@ use crate::http::problem::{BrokenRule, HttpError};
 use crate::http::request::HttpCall;
 use crate::http::request::fields::Fields;
 use crate::http::state::HttpState;
+use crate::service::PartRegions;
 use crate::shard::Consistency;
 
 // `#[schema]` takes only literals.
@@ -106,18 +107,25 @@ struct PartStock {
 }
 
 impl PartStock {
-    /// A part that is missing, is unfit or sells no more has no units. A bundle buys in the
-    /// default region, so the floors of the others do not count. `stock` needs its `regions`.
-    fn of(stock: Option<StockBody>, is_bundle: bool, regions: &[RegionInfo]) -> PartStock {
+    /// A part that is missing, is unfit or sells no more has no units. The bundle buys in the
+    /// regions `taken`, so the floors of the others do not count. `stock` needs its `regions`.
+    fn of(
+        stock: Option<StockBody>,
+        is_bundle: bool,
+        regions: &[RegionInfo],
+        taken: &PartRegions,
+    ) -> PartStock {
+        let is_taken =
+            |region: &&RegionInfo| taken.contains(&(!region.default).then(|| region.name.clone()));
         let is_fit = |it: &StockBody| {
             !is_bundle
-                && !regions.iter().any(|region| region.default && region.closed)
+                && (regions.is_empty() || regions.iter().filter(is_taken).any(|it| !it.closed))
                 && !it.named_units
                 && !matches!(it.state, SaleState::Closed | SaleState::Over)
         };
         let Some(stock) = stock.filter(is_fit) else { return PartStock::default() };
         let StockBody { state, paused_reason, mut available, in_transit, mut held, .. } = stock;
-        for region in regions.iter().filter(|region| !region.default) {
+        for region in regions.iter().filter(|region| !is_taken(region)) {
             let Some(own) = stock.regions.as_ref().and_then(|all| all.get(&region.name)) else {
                 continue;
             };
@@ -164,10 +172,12 @@ impl StockBody {
 pub(super) async fn limit_stock(
     state: &HttpState,
     call: &HttpCall,
-    (bundle, parts): (&mut StockBody, &[BundlePart]),
+    bundle: &mut StockBody,
+    item: &ItemView,
     consistency: Consistency,
 ) -> Result<(), HttpError> {
     let tenant = call.tenant()?;
+    let parts = item.definition.settings.parts();
     let call = &call.without_redirect();
     let mut reads = Vec::new();
     for part in parts {
@@ -176,9 +186,11 @@ pub(super) async fn limit_stock(
     }
     for (part, read) in parts.iter().zip(join_all(reads).await) {
         let stock = match read {
-            Ok((stock, item, _)) => {
-                let is_bundle = !item.definition.settings.parts().is_empty();
-                PartStock::of(Some(stock), is_bundle, &item.region_list)
+            Ok((stock, found, _)) => {
+                let is_bundle = !found.definition.settings.parts().is_empty();
+                let taken =
+                    state.gateway.regions_for_part(&item.region_list, found.name.borrowed());
+                PartStock::of(Some(stock), is_bundle, &found.region_list, &taken)
             }
             Err(failure) if failure.problem.status == ProblemKind::NotFound.status() => {
                 PartStock::default()
@@ -190,11 +202,12 @@ pub(super) async fn limit_stock(
     Ok(())
 }
 
-/// Reads the parts of many bundles from this node's replicas, each part once.
+/// Reads the parts of many bundles from this node's replicas, each part once for each set of
+/// regions in which they take it.
 pub(crate) struct LocalParts<'a> {
     state: &'a HttpState,
     tenant: &'a str,
-    known: BTreeMap<String, PartStock>,
+    known: BTreeMap<(String, PartRegions), PartStock>,
 }
 
 impl<'a> LocalParts<'a> {
@@ -208,12 +221,18 @@ impl<'a> LocalParts<'a> {
         let LocalParts { state, tenant, .. } = *self;
         let (mut stock, includes) = overview::own_stock(state, NameRef { tenant, item }, false)?;
         let mut may_return = stock.available > 0 || stock.in_transit > 0 || stock.held > 0;
+        if includes.is_empty() {
+            return Some((stock, may_return));
+        }
+        let regions = state.gateway.regions_of(NameRef { tenant, item });
         for part in &includes {
             let name = NameRef { tenant, item: &part.item };
-            let known = self.known.entry(part.item.clone()).or_insert_with(|| {
+            let taken = state.gateway.regions_for_part(&regions, name);
+            let entry = self.known.entry((part.item.clone(), taken));
+            let known = entry.or_insert_with_key(|(_, taken)| {
                 let (stock, includes) = overview::own_stock(state, name, true).unzip();
                 let is_bundle = includes.is_some_and(|parts| !parts.is_empty());
-                PartStock::of(stock, is_bundle, &state.gateway.regions_of(name))
+                PartStock::of(stock, is_bundle, &state.gateway.regions_of(name), taken)
             });
             stock.limit_by(part, known);
             may_return &= known.within_reach().saturating_add(known.held) >= part.quantity

@@ -34,9 +34,8 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     };
     let (mut stock, item, mut origin) =
         read_own(state, call, call.item()?, consistency, detail).await?;
-    let includes = item.definition.settings.parts();
-    if !includes.is_empty() {
-        Box::pin(bundles::limit_stock(state, call, (&mut stock, includes), consistency)).await?;
+    if !item.definition.settings.parts().is_empty() {
+        Box::pin(bundles::limit_stock(state, call, &mut stock, &item, consistency)).await?;
         origin.commit = None;
     }
     Ok(response::json(StatusCode::OK, &stock, &origin))
