@@ -52,3 +52,33 @@ fn recorded_sale_without_a_region_says_where_it_was_booked() {
         assert!(!stderr(url, &format!("{record} k2 --region us"), 0).contains("booked to"));
     });
 }
+
+#[test]
+fn bundle_without_its_parts_regions_gets_a_warning_and_the_commands_that_mend_it() {
+    with_node(|url| {
+        run(url, "item create x --total 20 --region eu=10:10 --region us=10:10 --local-regions", 0);
+        let warning = stderr(url, "item create kit --total 9 --includes x", 0);
+        assert!(warning.contains(r#"default region "eu" for every buyer"#), "{warning}");
+        let commands = warning.lines().filter_map(|line| line.trim().strip_prefix("holdfast "));
+        let outputs = Vec::from_iter(commands.map(|command| stderr(url, command, 0)));
+        assert!(outputs.len() == 2 && !outputs[1].contains("warning"), "{outputs:?}");
+        let order = run(url, "order place --buyer ann --region us --line kit=1", 0);
+        assert_eq!(order["lines"][1]["region"], "us");
+
+        let warning = stderr(url, "item set x --limit-per-buyer 1 --buyer-required", 0);
+        assert!(warning.contains(r#"counts in each region of the bundle "kit""#), "{warning}");
+        let regions = "item regions kit --set default=9 --set eu=0 --set us=0 --set uk=0";
+        let warning = stderr(url, regions, 0);
+        assert!(warning.contains(r#"for buyers in "uk""#), "{warning}");
+    });
+}
+
+#[test]
+fn new_regions_of_a_part_name_the_bundles_that_lack_them() {
+    with_node(|url| {
+        run(url, "item create x --total 20 --local-regions", 0);
+        assert_eq!(stderr(url, "item create kit --total 9 --includes x", 0), "");
+        let warning = stderr(url, "item regions x --set default=10:10 --set us=10:10", 0);
+        assert!(warning.contains("item regions kit --set default=9 --set"), "{warning}");
+    });
+}

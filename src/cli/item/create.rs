@@ -74,7 +74,7 @@ impl CreateArgs {
         let created = create(client, console, &self.item, body.into()).await?;
         self.rules.warn_of_open_limit(&created, console);
         Box::pin(self.rules.warn_of_orders(client, &created, console)).await;
-        Box::pin(super::includes::warn_of_regions(client, &created, console)).await;
+        Box::pin(super::part_regions::warn_of_item(client, &created, console)).await;
         Ok(created)
     }
 }

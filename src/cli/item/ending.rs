@@ -229,7 +229,11 @@ impl Dependents {
     }
 }
 
-async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, CliError> {
+/// Returns the names of the bundles that include `part`.
+pub(super) async fn bundles_with(
+    client: &Client,
+    part: &str,
+) -> Result<BTreeSet<String>, CliError> {
     let mut names = BTreeSet::new();
     let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}&includes={}", path_segment(part));
     let listed = for_each_listed(client, &path, async |row| {

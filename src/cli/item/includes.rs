@@ -1,11 +1,9 @@
-//! The flags for the parts of a bundle, and the warnings about them.
+//! The flags for the parts of a bundle, and the warning about their stock.
 
 use clap::Args;
-use holdfast_client::{BundlePart, Client};
+use holdfast_client::BundlePart;
 use serde_json::{Map, Value, json};
 
-use super::outline::{decode_item, find_item, parts_of};
-use crate::output::Console;
 use crate::output::format::listed;
 use crate::parse::quantity;
 
@@ -52,20 +50,4 @@ pub(super) fn unchanged_parts(item: &str, parts: &[String]) -> Option<String> {
     (!parts.is_empty()).then(|| format!(
 "{item:?} is a bundle, so only its own limit changes. Its parts do not follow: if goods \
              have come or gone, also change the stock of {names}"))
-}
-
-/// Warns of each part with several regions, because a bundle uses only one. The bundle is already
-/// defined, so a failed read is no error.
-pub(super) async fn warn_of_regions(client: &Client, bundle: &Value, console: Console) {
-    for part in decode_item(bundle).map(parts_of).unwrap_or_default() {
-        let Ok(Some(found)) = find_item(client, &part).await else { return };
-        if found.regions.len() > 1 && !found.collapsed {
-            console.message(&format!(
-                "warning: the bundle takes {part:?} from its default region {:?} for every buyer, \
-                 and cannot sell the floors of its other regions. To sell those, order the part \
-                 as a line of its own with a region",
-                found.default_region
-            ));
-        }
-    }
 }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::collapse::spread_note;
 use super::outline::{find_item, is_collapsed};
-use super::{ItemArg, floors, mode};
+use super::{ItemArg, floors, mode, part_regions};
 use crate::CliError;
 use crate::output::advice::shell_quote;
 use crate::output::progress::spinner;
@@ -217,6 +217,7 @@ async fn change(
         && let Ok(Some(found)) = find_item(client, item).await
     {
         console.message(&format!("note: {}", spread_note(item, found.local_regions)));
+        Box::pin(part_regions::warn(client, &found, console)).await;
     }
     for (name, was) in &layout.regions {
         let is_closing = !was.closed && regions.get(name).is_some_and(|it| it["quota"] == 0);

@@ -17,6 +17,7 @@ mod mode;
 mod movements;
 mod moving;
 pub(super) mod outline;
+mod part_regions;
 pub(super) mod resume;
 pub(super) mod rules;
 pub(super) mod sections;
@@ -332,7 +333,7 @@ impl ItemVerb {
                 let changed = set(&client, &item, &rules).await?;
                 rules.warn_of_open_limit(&changed, console);
                 Box::pin(rules.warn_of_orders(&client, &changed, console)).await;
-                Box::pin(includes::warn_of_regions(&client, &changed, console)).await;
+                Box::pin(part_regions::warn_of_item(&client, &changed, console)).await;
                 changed
             }
             ItemVerb::Get(ItemArg { item }) => show::read(&client, &item).await?,
