@@ -78,6 +78,19 @@ async fn shared_list_is_a_tenants_own_and_shows_a_change_after_a_second() {
 }
 
 #[tokio::test]
+async fn each_region_has_its_own_shared_list_and_tag() {
+    let shop = shop_of(ITEMS).await;
+    let only_europe = json!({"total": 5, "regions": {"eu": {"quota": 5}}});
+    assert_eq!(shop.put("cam", &only_europe.to_string()).await.status, 201);
+    let all = shop.get("/v1/sold-out").await;
+    let us = shop.get("/v1/sold-out?region=us").await;
+    let eu = shop.get("/v1/sold-out?region=eu").await;
+    assert_eq!(names(&eu.json()), names(&all.json()));
+    assert_eq!(names(&us.json()), [vec!["cam".to_owned()], names(&all.json())].concat());
+    assert_ne!(us.header("etag"), eu.header("etag"));
+}
+
+#[tokio::test]
 async fn list_of_a_thousand_items_shows_a_change_at_once() {
     let shop = shop_of(1_000).await;
     assert!(!all_names(&shop).await.contains(&name(1)));
@@ -91,6 +104,7 @@ async fn node_that_offers_no_replica_answers_by_a_query() {
     let walked = all_names(&shop).await;
     shop.backend.hide_replica();
     assert_eq!((walked.len(), all_names(&shop).await), (120, walked));
+    assert_eq!(shop.get("/v1/sold-out?region=us").await.slug(), "not-implemented");
     shop.backend.force(Outcome::Unknown);
     assert_eq!(shop.get("/v1/sold-out").await.slug(), "deadline-passed");
 }

@@ -4,8 +4,8 @@
 //! is sold out, or whether a bundle's parts are.
 
 use super::catalog::STEP_NAMES;
-use crate::holds::item::StoredItem;
-use crate::{ItemRef, Ledger, Mode, PauseReason, SoldOutItem};
+use crate::holds::item::{RegionRecord, StoredItem};
+use crate::{DEFAULT_REGION, ItemRef, Ledger, Mode, PauseReason, SoldOutItem};
 
 /// The result of one step through a tenant's items.
 #[derive(Debug, Default)]
@@ -15,6 +15,9 @@ pub struct SoldOutStep {
     pub items: Vec<SoldOutItem>,
     /// The names of all bundles that the step has visited.
     pub bundles: Vec<String>,
+    /// The names of the visited items that have regions or several buckets. A region may get
+    /// nothing of such an item although `items` lacks it.
+    pub regional: Vec<String>,
     /// The `after` of the next step, unless this one was the last.
     pub next: Option<String>,
 }
@@ -32,6 +35,9 @@ impl Ledger {
             step.items.extend(self.sold_out_entry(key, item));
             if item.record.home.is_some() && item.is_bundle() {
                 step.bundles.push(name.clone());
+            }
+            if item.record.home.is_some() && is_regional(item) {
+                step.regional.push(name.clone());
             }
         }
         step.next = items.next().and(last).cloned();
@@ -61,4 +67,9 @@ impl Ledger {
                     || self.buckets_of(key).any(|it| it.may_return(now))),
         })
     }
+}
+
+fn is_regional(item: &StoredItem) -> bool {
+    let is_plain = |region: &RegionRecord| *region.name == *DEFAULT_REGION && !region.closed;
+    item.record.layout.len() > 1 || !item.record.regions.iter().all(is_plain)
 }

@@ -39,6 +39,7 @@ pub use delivery::Delivery;
 pub(crate) use exchange::{StockExchange, transit_bound};
 #[cfg(test)]
 pub(crate) use fixtures::NoTransfers;
+pub(crate) use levels::pair_of;
 pub use meter::StockTraffic;
 pub use policy::{Donor, StockPolicy, Supply};
 pub use sales_rate::SalesRatePolicy;

@@ -5,12 +5,18 @@ use serde_json::{Value, json};
 
 use crate::harness::buckets::{buckets_of, layout, settled_audit, wait_spread};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
-use crate::regions::{FLOOR_CASES, LOCAL_CASES};
+use crate::regions::{FIGURE_CASES, FLOOR_CASES, LOCAL_CASES};
 use crate::spread::{plan, run_cases};
 
 #[tokio::test]
 async fn floors_are_filled_and_local_regions_take_every_call_of_a_shop() {
     let rounds = [(FLOOR_CASES, 2, false), (LOCAL_CASES, 2, false), (LOCAL_CASES, 1, true)];
+    run_cases(plan().shop().set("stock.transit_percent_max", 5), &rounds).await;
+}
+
+#[tokio::test]
+async fn reads_with_a_region_say_what_its_buyers_can_get() {
+    let rounds = [(FIGURE_CASES, 2, false)];
     run_cases(plan().shop().set("stock.transit_percent_max", 5), &rounds).await;
 }
 

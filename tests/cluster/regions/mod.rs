@@ -2,6 +2,7 @@
 //!
 //! The cases share the cluster of `spread/`, and `promises/quota.rs` runs them.
 
+mod figures;
 mod floor_model;
 mod floors;
 mod kits;
@@ -36,6 +37,19 @@ pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
     kits::late_and_recorded_payments_take_the_region,
     kits::stock_of_a_bundle_counts_the_floors_that_it_can_sell,
     kits::limit_of_a_part_counts_in_each_region_also_after_its_collapse,
+];
+
+/// The reads with a `region`. These cases need `--shop`.
+pub(crate) const FIGURE_CASES: &[(&str, OrderCase)] = cases![
+    figures::figure_is_the_largest_order_of_a_region,
+    figures::region_of_two_buckets_lends_and_buys_as_one,
+    figures::held_units_return_only_above_their_floor,
+    figures::count_lowers_the_figure_and_a_shortage_keeps_held_units,
+    figures::page_mixes_items_with_and_without_the_region,
+    figures::collapsed_item_has_one_stock_for_its_open_regions,
+    figures::bundle_without_regions_takes_the_default_ones,
+    figures::part_on_other_shards_stays_in_its_default_region,
+    figures::local_part_counts_in_the_region_of_its_line,
 ];
 
 /// Turns `cam@us=2 cap` into a list of lines.

@@ -254,7 +254,8 @@ pub(crate) struct StockBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub paused_reason: Option<String>,
-    /// Units that a placement could take. For a bundle, no more than its parts allow.
+    /// Units that a placement could take. For a bundle, no more than its parts allow. With
+    /// `?region`, those that a buyer of that region can get.
     pub available: u64,
     /// The part that allows fewer units of a bundle than the bundle itself has.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -10,6 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::StockBody;
+use super::region_stock::{self, RegionLevels, RegionStock};
 use super::{overview, spread, stock};
 use crate::http::openapi::parameter::unicode_name;
 use crate::http::problem::{BrokenRule, HttpError};
@@ -96,6 +97,29 @@ pub(super) async fn check_parts(
     join_all(checks).await.into_iter().collect()
 }
 
+/// The buyers for whom a part is read.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PartScope<'a> {
+    /// All buyers of the bundle. They take the part in these regions.
+    Overall(PartRegions),
+    /// A buyer whose line of the bundle is in this region.
+    Line(&'a str),
+}
+
+impl<'a> PartScope<'a> {
+    fn of(
+        state: &HttpState,
+        bundle: &[RegionInfo],
+        of_bundle: Option<&'a str>,
+        part: NameRef<'_>,
+    ) -> PartScope<'a> {
+        match of_bundle {
+            Some(region) => PartScope::Line(region),
+            None => PartScope::Overall(state.gateway.regions_for_part(bundle, part)),
+        }
+    }
+}
+
 /// The stock of one part, as far as it limits its bundles.
 #[derive(Debug, Clone, Default)]
 struct PartStock {
@@ -143,6 +167,59 @@ impl PartStock {
         }
     }
 
+    /// Returns the part's stock for a bundle's line in this region.
+    fn for_line(
+        state: &HttpState,
+        mut stock: StockBody,
+        levels: &RegionLevels,
+        of_bundle: &str,
+    ) -> PartStock {
+        let region = region_stock::part_region(state, &levels.item, of_bundle);
+        let share = levels.narrow(&mut stock, region);
+        let stock = StockBody { in_transit: share.in_transit, held: share.held, ..stock };
+        let is_bundle = !levels.item.definition.settings.parts().is_empty();
+        PartStock::of(Some(stock), is_bundle, &[], &PartRegions::new())
+    }
+
+    /// Reads a part of `bundle` with the given consistency.
+    async fn read(
+        state: &HttpState,
+        call: &HttpCall,
+        name: ItemName,
+        bundle: &ItemView,
+        of_bundle: Option<&str>,
+        consistency: Consistency,
+    ) -> Result<PartStock, HttpError> {
+        let (stock, item, _) = stock::read_own(state, call, name, consistency, true).await?;
+        match PartScope::of(state, &bundle.region_list, of_bundle, item.name.borrowed()) {
+            PartScope::Overall(taken) => {
+                let is_bundle = !item.definition.settings.parts().is_empty();
+                Ok(PartStock::of(Some(stock), is_bundle, &item.region_list, &taken))
+            }
+            PartScope::Line(of_bundle) => {
+                let levels = RegionLevels::read(state, call, item, consistency).await?;
+                Ok(PartStock::for_line(state, stock, &levels, of_bundle))
+            }
+        }
+    }
+
+    /// Reads a part from this node's replicas.
+    fn local(state: &HttpState, name: NameRef<'_>, scope: &PartScope<'_>) -> PartStock {
+        let (stock, includes) = overview::own_stock(state, name, true).unzip();
+        match scope {
+            PartScope::Overall(taken) => {
+                let is_bundle = includes.is_some_and(|parts| !parts.is_empty());
+                PartStock::of(stock, is_bundle, &state.gateway.regions_of(name), taken)
+            }
+            PartScope::Line(of_bundle) => {
+                let Some((stock, levels)) = stock.zip(RegionLevels::local(state, name)) else {
+                    return PartStock::default();
+                };
+                PartStock::for_line(state, stock, &levels, of_bundle)
+            }
+        }
+    }
+
     fn within_reach(&self) -> u64 {
         self.available.saturating_add(self.in_transit)
     }
@@ -153,9 +230,8 @@ impl StockBody {
     fn limit_by(&mut self, part: &BundlePart, stock: &PartStock) {
         let allowed = stock.available / part.quantity;
         if allowed < self.available {
-            self.available = allowed;
+            self.lower_available(allowed);
             self.limited_by = Some(part.item.clone());
-            self.on_request = self.on_request.map(|units| units.min(allowed));
         }
         if !matches!(self.state, SaleState::OnSale | SaleState::SoldOut) {
             return;
@@ -168,12 +244,14 @@ impl StockBody {
     }
 }
 
-/// Lowers a bundle's stock to what its parts allow, read with the given consistency.
+/// Lowers a bundle's stock to what its parts allow, read with the given consistency. `of_bundle` is
+/// the region of the bundle's line, if the read is for one region.
 pub(super) async fn limit_stock(
     state: &HttpState,
     call: &HttpCall,
     bundle: &mut StockBody,
     item: &ItemView,
+    of_bundle: Option<&str>,
     consistency: Consistency,
 ) -> Result<(), HttpError> {
     let tenant = call.tenant()?;
@@ -182,16 +260,11 @@ pub(super) async fn limit_stock(
     let mut reads = Vec::new();
     for part in parts {
         let name = ItemName { tenant: tenant.to_owned(), item: part.item.clone() };
-        reads.push(stock::read_own(state, call, name, consistency, true));
+        reads.push(PartStock::read(state, call, name, item, of_bundle, consistency));
     }
     for (part, read) in parts.iter().zip(join_all(reads).await) {
         let stock = match read {
-            Ok((stock, found, _)) => {
-                let is_bundle = !found.definition.settings.parts().is_empty();
-                let taken =
-                    state.gateway.regions_for_part(&item.region_list, found.name.borrowed());
-                PartStock::of(Some(stock), is_bundle, &found.region_list, &taken)
-            }
+            Ok(stock) => stock,
             Err(failure) if failure.problem.status == ProblemKind::NotFound.status() => {
                 PartStock::default()
             }
@@ -207,33 +280,45 @@ pub(super) async fn limit_stock(
 pub(crate) struct LocalParts<'a> {
     state: &'a HttpState,
     tenant: &'a str,
-    known: BTreeMap<(String, PartRegions), PartStock>,
+    /// The buyer's region, if the read names one.
+    region: Option<&'a str>,
+    known: BTreeMap<(String, PartScope<'a>), PartStock>,
 }
 
 impl<'a> LocalParts<'a> {
     pub(crate) fn new(state: &'a HttpState, tenant: &'a str) -> Self {
-        LocalParts { state, tenant, known: BTreeMap::new() }
+        LocalParts { state, tenant, region: None, known: BTreeMap::new() }
+    }
+
+    /// Reads for a buyer of this region, if there is one.
+    pub(super) fn in_region(self, region: Option<&'a str>) -> Self {
+        LocalParts { region, ..self }
     }
 
     /// Returns an item's stock, within what its parts allow, and whether a hold's end may bring it
     /// back on sale.
     pub(crate) fn stock_of(&mut self, item: &str) -> Option<(StockBody, bool)> {
         let LocalParts { state, tenant, .. } = *self;
-        let (mut stock, includes) = overview::own_stock(state, NameRef { tenant, item }, false)?;
-        let mut may_return = stock.available > 0 || stock.in_transit > 0 || stock.held > 0;
+        let name = NameRef { tenant, item };
+        let (mut stock, includes) = overview::own_stock(state, name, false)?;
+        let mut own = RegionStock::whole(&stock);
+        let mut of_bundle = None;
+        if let Some(region) = self.region {
+            let levels = RegionLevels::local(state, name)?;
+            let of_line = region_stock::line_region(&levels.item, region);
+            own = levels.narrow(&mut stock, of_line);
+            of_bundle = Some(of_line);
+        }
+        let mut may_return = own.available > 0 || own.in_transit > 0 || own.held > 0;
         if includes.is_empty() {
             return Some((stock, may_return));
         }
-        let regions = state.gateway.regions_of(NameRef { tenant, item });
+        let regions = state.gateway.regions_of(name);
         for part in &includes {
             let name = NameRef { tenant, item: &part.item };
-            let taken = state.gateway.regions_for_part(&regions, name);
-            let entry = self.known.entry((part.item.clone(), taken));
-            let known = entry.or_insert_with_key(|(_, taken)| {
-                let (stock, includes) = overview::own_stock(state, name, true).unzip();
-                let is_bundle = includes.is_some_and(|parts| !parts.is_empty());
-                PartStock::of(stock, is_bundle, &state.gateway.regions_of(name), taken)
-            });
+            let scope = PartScope::of(state, &regions, of_bundle, name);
+            let entry = self.known.entry((part.item.clone(), scope));
+            let known = entry.or_insert_with_key(|(_, scope)| PartStock::local(state, name, scope));
             stock.limit_by(part, known);
             may_return &= known.within_reach().saturating_add(known.held) >= part.quantity
                 || state.gateway.is_linked(name);

@@ -23,6 +23,22 @@ use crate::http::state::HttpState;
 use crate::service::shards_of;
 use crate::shard::Consistency;
 
+/// Reads the levels of an item's buckets on all its shards.
+pub(super) async fn read_levels(
+    state: &HttpState,
+    call: &HttpCall,
+    item: &ItemView,
+    consistency: Consistency,
+) -> Result<Vec<Levels>, HttpError> {
+    let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+    let mut levels = Vec::new();
+    for found in state.find_all(call, &shards_of(item), &query, consistency).await? {
+        let Found::Levels(one) = found else { return Err(HttpError::unexpected(&found)) };
+        levels.push(*one);
+    }
+    Ok(levels)
+}
+
 pub(super) struct ItemLevels {
     pub item: Box<ItemView>,
     levels: Vec<Levels>,
@@ -37,13 +53,7 @@ impl ItemLevels {
         consistency: Consistency,
     ) -> Result<ItemLevels, HttpError> {
         let (item, _) = state.find_item(call, name, consistency).await?;
-        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
-        let mut levels = Vec::new();
-        let shards = shards_of(&item);
-        for found in state.find_all(call, &shards, &query, consistency).await? {
-            let Found::Levels(one) = found else { return Err(HttpError::unexpected(&found)) };
-            levels.push(*one);
-        }
+        let levels = read_levels(state, call, &item, consistency).await?;
         Ok(ItemLevels { item, levels })
     }
 

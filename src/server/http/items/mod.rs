@@ -14,6 +14,7 @@ pub(super) mod links;
 pub(super) mod operation;
 pub(super) mod overview;
 mod region_change;
+mod region_stock;
 pub(super) mod settings;
 pub(super) mod sold_out;
 pub(super) mod spread;
@@ -221,7 +222,7 @@ pub(super) async fn cursor(
     consistency: Consistency,
 ) -> Result<Option<String>, HttpError> {
     let spaced = parameters.id("cursor");
-    let Some(literal) = call.literal_query(&["limit", "cursor", "consistency"]) else {
+    let Some(literal) = call.literal_query(&["limit", "cursor", "consistency", "region"]) else {
         return spaced;
     };
     let Some(item) = literal.id("cursor")? else { return spaced };

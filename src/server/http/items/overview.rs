@@ -11,6 +11,7 @@ use utoipa::openapi::schema::ArrayBuilder;
 
 use super::bodies::StockBody;
 use super::bundles::LocalParts;
+use super::region_stock;
 use super::stock::sum_stock;
 use crate::http::openapi::parameter::{cursor, limit, one_of, query, unicode_name};
 use crate::http::openapi::route_doc::RouteDoc;
@@ -39,7 +40,7 @@ pub(crate) struct StockList {
 
 /// `GET /v1/stock`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let known = [&["item"][..], &PAGE_PARAMETERS].concat();
+    let known = [&["item"][..], &PAGE_PARAMETERS, &["region"]].concat();
     let parameters = call.query_beside("item", &known)?;
     let named = call.readings("item", &known)?;
     let tenant = call.tenant()?;
@@ -47,12 +48,14 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let after = parameters.id("cursor")?;
     let prefix = parameters.id("prefix")?;
     let part = parameters.id("includes")?;
+    let region = parameters.id("region")?;
     // The route never waits, but refuses a malformed deadline like the others.
     call.deadline()?;
     state.all_shards()?;
+    let mut parts = LocalParts::new(state, tenant).in_region(region.as_deref());
     if !named.is_empty() {
         check_named(&parameters, named.len())?;
-        let items = stock_of_named(state, tenant, &named);
+        let items = stock_of_named(&mut parts, &named);
         return response::ok(&StockList { items, next_cursor: None });
     }
     let mut names = match parameters.text("order") {
@@ -80,7 +83,6 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Some(_) => return Err(parameters.wrong("order", "`name` or `busy`")),
     };
     let next_cursor = response::truncate_page(&mut names, limit).cloned();
-    let mut parts = LocalParts::new(state, tenant);
     let items = names.iter().filter_map(|item| Some(parts.stock_of(item)?.0));
     response::ok(&StockList { items: items.collect(), next_cursor })
 }
@@ -90,7 +92,7 @@ pub(crate) fn list_doc() -> RouteDoc {
                  one page and without `cursor` or `prefix`.";
     let names = ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX));
     let named = "Only these items, each once, in this order. Unknown items are omitted. Takes no \
-                 other parameter.";
+                 other parameter but `region`.";
     let includes = "Only the bundles that have this item as a part. Not with `order=busy`.";
     RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
         .with(query("item", names.into(), named))
@@ -99,6 +101,7 @@ pub(crate) fn list_doc() -> RouteDoc {
         .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
         .with(query("includes", unicode_name(), includes))
         .with(query("order", one_of(&["name", "busy"]), order))
+        .with(region_stock::parameter())
         .returns::<StockList>(200, "A page.")
 }
 
@@ -120,9 +123,8 @@ fn check_named(parameters: &Parameters, count: usize) -> Result<(), HttpError> {
 }
 
 /// Returns the stock of the items that exist, each once, in the order of their first mention.
-fn stock_of_named(state: &HttpState, tenant: &str, named: &[NameReadings]) -> Vec<StockBody> {
+fn stock_of_named(parts: &mut LocalParts<'_>, named: &[NameReadings]) -> Vec<StockBody> {
     let mut items: Vec<StockBody> = Vec::new();
-    let mut parts = LocalParts::new(state, tenant);
     for readings in named {
         let found = readings.iter().find_map(|item| Some(parts.stock_of(item)?.0));
         items.extend(found.filter(|it| items.iter().all(|earlier| earlier.item != it.item)));

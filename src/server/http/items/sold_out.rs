@@ -2,14 +2,16 @@
 //!
 //! One walk in short steps finds all of a tenant's items, and each request cuts its page from that
 //! list. The list of a large tenant is reused for a second. An older one is never served.
+//! Each `region` has a list of its own.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_client::api;
-use holdfast_ledger::{Found, Query, ShardId, SoldOutItem};
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{Found, NameRef, Query, ShardId, SoldOutItem};
 
 use super::bundles::LocalParts;
+use super::region_stock;
 use crate::http::items;
 use crate::http::openapi::parameter::{cursor, integer, query};
 use crate::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
@@ -27,8 +29,15 @@ const REUSE: Duration = Duration::from_secs(1);
 /// A walk with at most this many pauses is too cheap to be reused. It covers about 1,000 items.
 const CHEAP_PAUSES_MAX: usize = 3;
 
-/// A node's lists, by tenant.
-pub(crate) type SoldOutLists = SharedWalks<String, SoldOutList>;
+/// A node's lists.
+pub(crate) type SoldOutLists = SharedWalks<SoldOutScope, SoldOutList>;
+
+/// The callers that share a list.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SoldOutScope {
+    tenant: String,
+    region: Option<String>,
+}
 
 /// The result of one walk.
 pub(crate) struct SoldOutList {
@@ -39,19 +48,29 @@ pub(crate) struct SoldOutList {
 
 /// `GET /v1/sold-out`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["limit", "cursor"])?;
+    let parameters = call.query(&["limit", "cursor", "region"])?;
+    let region = parameters.id("region")?;
     let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
     let after = items::cursor(state, call, &parameters, Consistency::Local).await?;
     let shards = state.all_shards()?;
     // One extra entry shows whether there is a next page.
     let wanted = limit + 1;
-    let list = recent(state, call.tenant()?, &shards, call.deadline()?).await?;
+    let scope = SoldOutScope { tenant: call.tenant()?.to_owned(), region };
+    let list = recent(state, &scope, &shards, call.deadline()?).await?;
     let mut items = match &list.items {
         Some(all) => {
             let first = all.partition_point(|entry| Some(&entry.item) <= after.as_ref());
             all[first..].iter().take(wanted as usize).cloned().collect()
         }
-        None => query_page(state, call, &shards, after, wanted).await?,
+        None => {
+            let page = query_page(state, call, &shards, after, wanted).await?;
+            if scope.region.is_some() {
+                let detail = "This node offers no replicas, which `region` needs. Read each \
+                              item's availability with `region` instead.";
+                return Err(HttpError::new(ProblemKind::NotImplemented, detail));
+            }
+            page
+        }
     };
     let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.item.clone());
     let body = response::to_json(&api::SoldOut { items, next_cursor });
@@ -66,8 +85,10 @@ pub(crate) fn list_doc() -> RouteDoc {
     RouteDoc::read("items", "Lists the items that cannot be reserved, from this node's replicas")
         .with(query("limit", integer(1, api::SOLD_OUT_LIMIT_MAX.into()), "The page size."))
         .with(cursor())
+        .with(region_stock::parameter())
         .returns::<api::SoldOut>(200, "A page.")
         .returns_text(304, NOT_MODIFIED)
+        .or(&[ProblemKind::NotImplemented])
 }
 
 /// Returns the last list if that has not expired, and else waits for the next.
@@ -77,25 +98,27 @@ pub(crate) fn list_doc() -> RouteDoc {
 /// If the walk outlasts the deadline.
 async fn recent(
     state: &HttpState,
-    tenant: &str,
+    scope: &SoldOutScope,
     shards: &[ShardId],
     deadline: Instant,
 ) -> Result<Arc<SoldOutList>, HttpError> {
-    let tenant = tenant.to_owned();
-    let shared = state.sold_out_lists.of(&tenant);
+    let shared = state.sold_out_lists.of(scope);
     if let Some(list) = shared.latest().filter(|list| runtime::now() < list.expires) {
         return Ok(list);
     }
     let state = state.this.upgrade().ok_or_else(HttpError::late_read)?;
     let shards = shards.to_vec();
-    let next = async move { walk(&state, &tenant, &shards).await };
+    let scope = scope.clone();
+    let next = async move { walk(&state, &scope, &shards).await };
     shared.refresh(next, deadline).await.ok_or_else(HttpError::late_read)
 }
 
 /// Finds all entries. Between two steps, the shard and the thread serve the sale.
-async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutList {
+async fn walk(state: &HttpState, scope: &SoldOutScope, shards: &[ShardId]) -> SoldOutList {
+    let tenant = scope.tenant.as_str();
     let mut own = Vec::new();
     let mut bundles = Vec::new();
+    let mut regional = Vec::new();
     let mut pauses = 0;
     let mut pace = ReadPace::shared();
     for shard in shards {
@@ -106,6 +129,7 @@ async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutLis
             };
             own.extend(step.items.into_iter().map(entry_of));
             bundles.extend(step.bundles);
+            regional.extend(step.regional);
             after = step.next;
             if after.is_none() {
                 break;
@@ -115,7 +139,7 @@ async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutLis
         }
     }
     let mut items = Vec::new();
-    let mut parts = LocalParts::new(state, tenant);
+    let mut parts = LocalParts::new(state, tenant).in_region(scope.region.as_deref());
     for some in bundles.chunks(COMPOSITES_AT_ONCE) {
         items.extend(some.iter().filter_map(|bundle| parts.sold_out(bundle)));
         if some.len() == COMPOSITES_AT_ONCE {
@@ -123,7 +147,17 @@ async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutLis
             pace.end_step().await;
         }
     }
-    // The bundles come first, so their entries replace those for their own stock.
+    if let Some(region) = &scope.region {
+        let entry = |item: &String| region_stock::sold_out(state, NameRef { tenant, item }, region);
+        for some in regional.chunks(COMPOSITES_AT_ONCE) {
+            items.extend(some.iter().filter_map(entry));
+            if some.len() == COMPOSITES_AT_ONCE {
+                pauses += 1;
+                pace.end_step().await;
+            }
+        }
+    }
+    // An item's first entry counts: that for its parts, for the region, or for its whole stock.
     items.append(&mut own);
     items.sort_by(|a, b| a.item.cmp(&b.item));
     items.dedup_by(|later, first| later.item == first.item);

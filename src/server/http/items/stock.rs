@@ -11,6 +11,7 @@ use holdfast_ledger::{
 
 use super::bodies::StockBody;
 use super::bundles;
+use super::region_stock::{self, RegionLevels};
 use crate::http::openapi::parameter::{one_of, query};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, Origin};
@@ -25,7 +26,8 @@ const STOCK_QUERY_SINCE: SchemaVersion = SchemaVersion::SIXTH;
 
 /// `GET /v1/items/{item}/availability`
 pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["consistency", "detail"])?;
+    let parameters = call.query(&["consistency", "detail", "region"])?;
+    let region = parameters.id("region")?;
     let consistency = parameters.consistency(Consistency::Local)?;
     let detail = match parameters.text("detail") {
         None => false,
@@ -34,8 +36,16 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     };
     let (mut stock, item, mut origin) =
         read_own(state, call, call.item()?, consistency, detail).await?;
+    let mut of_bundle = None;
+    if let Some(region) = &region {
+        let of_line = region_stock::line_region(&item, region);
+        let levels = Box::pin(RegionLevels::read(state, call, item.clone(), consistency)).await?;
+        levels.narrow(&mut stock, of_line);
+        of_bundle = Some(of_line);
+    }
     if !item.definition.settings.parts().is_empty() {
-        Box::pin(bundles::limit_stock(state, call, &mut stock, &item, consistency)).await?;
+        Box::pin(bundles::limit_stock(state, call, &mut stock, &item, of_bundle, consistency))
+            .await?;
         origin.commit = None;
     }
     Ok(response::json(StatusCode::OK, &stock, &origin))
@@ -47,6 +57,7 @@ pub(crate) fn availability_doc() -> RouteDoc {
         "Reads an item's stock, from the local replica by default",
     )
     .with(query("detail", one_of(&["buckets"]), "Adds the stock of each region and bucket."))
+    .with(region_stock::parameter())
 }
 
 /// Reads an item, and its stock without regard to any parts.

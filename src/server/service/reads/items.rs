@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::BundlePart;
 use holdfast_ledger::{
-    AdjustmentView, Availability, BucketId, BucketRef, Found, ItemView, Ledger, NameRef, Query,
-    RegionInfo, ShardId, SoldOutStep, UnixMs, WaitingTotals,
+    AdjustmentView, Availability, BucketId, BucketRef, Found, ItemRef, ItemView, Ledger, Levels,
+    NameRef, Query, RegionInfo, ShardId, SoldOutStep, UnixMs, WaitingTotals,
 };
 
 use super::history::failure;
@@ -35,10 +35,25 @@ impl Gateway {
         self.read_local(self.home_of(name), |ledger| ledger.default_region(name).is_some())
     }
 
+    /// Returns an item as this node's replica has it.
+    pub(crate) fn local_item(&self, name: NameRef<'_>) -> Option<Box<ItemView>> {
+        let found = self.find_local(self.home_of(name), &Query::Item(name.owned()));
+        if let Some(Found::Item(item)) = found { Some(item) } else { None }
+    }
+
     /// Returns an item's regions with their floors.
     pub(crate) fn regions_of(&self, name: NameRef<'_>) -> Vec<RegionInfo> {
-        let found = self.find_local(self.home_of(name), &Query::Item(name.owned()));
-        if let Some(Found::Item(item)) = found { item.region_list } else { Vec::new() }
+        self.local_item(name).map(|item| item.region_list).unwrap_or_default()
+    }
+
+    /// Returns the levels of an item's buckets in each replica that has them.
+    pub(crate) fn local_levels(&self, item: &ItemView) -> Vec<Levels> {
+        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        let read = |shard| {
+            let found = self.find_local(shard, &query);
+            if let Some(Found::Levels(levels)) = found { Some(*levels) } else { None }
+        };
+        shards_of(item).into_iter().filter_map(read).collect()
     }
 
     /// Returns the totals of an item's waiting list, if it has one.

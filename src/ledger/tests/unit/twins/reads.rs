@@ -162,7 +162,7 @@ impl Twins {
         });
         self.agree(tenant, |it| {
             let step = it.sold_out_step(tenant, None);
-            (step.items, step.bundles, step.next)
+            (step.items, step.bundles, step.regional, step.next)
         });
         let first_minute = self.loaded.sales_complete_from().0 / 60_000 + 1;
         self.agree(tenant, |it| {
