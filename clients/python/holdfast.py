@@ -1984,12 +1984,14 @@ class _BaseClient(ABC):
             return _verdict(last, "")
         return await self._changed(call, last, doubt, deadline)
 
-    async def stock(self, items: Iterable[str]) -> dict[str, Stock]:
+    async def stock(self, items: Iterable[str], *, region: str | None = None) -> dict[str, Stock]:
         """Reads the figures of any number of items, by name. Raises `HoldfastError`.
 
         Unknown items are left out. The figures are one node's, and may lag by a moment.
+        With `region`, `available` and `state` are those for a buyer of that region.
         """
-        pages = [await self.request("GET", f"/v1/stock?{query}") for query in _stock_queries(items)]
+        tail = "" if region is None else f"&{_query(_members(region=region))}"
+        pages = [await self.request("GET", f"/v1/stock?{it}{tail}") for it in _stock_queries(items)]
         return {row["item"]: _typed(Stock, row) for it in pages for row in it["items"]}
 
     async def count(
@@ -2248,18 +2250,26 @@ class _BaseClient(ABC):
             states.update(zip(_unit_names(section), _unit_states(encoded), strict=False))
         return states
 
-    async def availability(self, item: str, *, linearizable: bool = False) -> Json:
-        """Reads an item's figures. Raises `HoldfastError`."""
-        query = "?consistency=linearizable" if linearizable else ""
-        return await self.request("GET", f"{_item_path(item)}/availability{query}")
+    async def availability(
+        self, item: str, *, linearizable: bool = False, region: str | None = None
+    ) -> Json:
+        """Reads an item's figures, with `region` as in `stock`. Raises `HoldfastError`."""
+        query = _members(consistency="linearizable" if linearizable else None, region=region)
+        path = f"{_item_path(item)}/availability?{_query(query)}"
+        return await self.request("GET", path.rstrip("?"))
 
     def list_items(self) -> AsyncIterator[Item]:
         """Lists the items by name, fetching page after page. Raises `HoldfastError`."""
         return self._list("/v1/items", "items", {}, functools.partial(_typed, Item))
 
-    def list_stock(self, *, prefix: str | None = None) -> AsyncIterator[Stock]:
-        """Lists the figures of the items whose names begin with `prefix`, like `list_items`."""
-        query = _members(prefix=None if prefix == "" else prefix)
+    def list_stock(
+        self, *, prefix: str | None = None, region: str | None = None
+    ) -> AsyncIterator[Stock]:
+        """Lists the figures of the items whose names begin with `prefix`, like `list_items`.
+
+        `region` works as in `stock`.
+        """
+        query = _members(prefix=None if prefix == "" else prefix, region=region)
         return self._list("/v1/stock", "items", query, functools.partial(_typed, Stock))
 
     def list_holds(

@@ -35,7 +35,14 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "sections" => typed(client.sections(name).await),
         "units" => typed(client.units(name).await),
         "list_items" => typed(client.list_items().collect().await),
-        "list_stock" => typed(client.list_stock(options.prefix.as_deref()).collect().await),
+        "list_stock" => {
+            let prefix = options.prefix.as_deref();
+            let rows = match &options.region {
+                Some(region) => client.list_stock_in_region(prefix, region),
+                None => client.list_stock(prefix),
+            };
+            typed(rows.collect().await)
+        }
         "list_holds" => typed(client.list_holds(name, &filter(options)).collect().await),
         "list_adjustments" => {
             let stream = client.list_adjustments(name).into_stream();

@@ -209,7 +209,11 @@ async fn run(client: &Client, call: &Call) -> Value {
         },
         "stock" => {
             let items = Vec::<String>::deserialize(&call.target).expect("the target lists items");
-            client.stock(items).await.map_or_else(failed, |rows| json!(rows))
+            let rows = match &call.options.region {
+                Some(region) => client.stock_in_region(items, region).await,
+                None => client.stock(items).await,
+            };
+            rows.map_or_else(failed, |rows| json!(rows))
         }
         "holds_of" => {
             let state = Option::<HoldState>::deserialize(&call.options.state).expect("a state");

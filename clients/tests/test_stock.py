@@ -182,6 +182,30 @@ def test_buyers_holds_are_listed_over_all_items_and_pages(nodes, language):
     assert listed(empty) == []
 
 
+@each_language
+def test_stock_is_read_for_a_buyers_region(nodes, language):
+    shop, region = Shop(nodes, 3), "u&s +1"
+    regions = {"eu": {"quota": 8, "floor": 6}, region: {"quota": 2}}
+    rules = {"total": 10, "regions": regions, "local_regions": True}
+    shop.client.request("PUT", "/v1/items/cam", rules, key="cam")
+
+    def read(verb, target=None, **options):
+        return run(shop, language, {"call": verb, "target": target, "options": options})[0]
+
+    def figures(rows):
+        return [(it["item"], it["state"], it["available"]) for it in rows]
+
+    expected = [("cam", "on-sale", 4), ("x", "on-sale", 3)]
+    eventually(lambda: figures(read("list_stock", region=region)), lambda it: it == expected)
+    assert figures(read("stock", ["cam", "x"], region=region).values()) == expected
+    assert figures(read("list_stock", prefix="c", region="asia")) == [("cam", "closed", 0)]
+    assert read("stock", ["cam"])["cam"]["available"] == 10
+    if language != "rust":
+        for linearizable in (False, True):
+            row = read("availability", "cam", region=region, linearizable=linearizable)
+            assert figures([row]) == expected[:1]
+
+
 def test_stock_type_matches_the_document():
     members = OPENAPI["components"]["schemas"]["Availability"]["properties"]
     assert {field.name for field in fields(Stock)} <= members.keys()

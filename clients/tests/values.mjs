@@ -113,6 +113,8 @@ const WRONG = [
   ]),
   ["item", "availability", undefined],
   ["linearisable", "availability", "x", { linearisable: true }],
+  ["region", "availability", "x", { region: {} }],
+  ["regoin", "stock", ["x"], { regoin: "us" }],
   ...["v1/items/x", "/v1/items/x#2", "/v1/items//pause", "/v1/items/x/..", "/v1/items/%2E/x"]
     .concat(["/v1/items/a\\b", "/v1/items/a\tb", "/v1/items/x ", "/v1/items/\ud800", undefined])
     .map((path) => ["path", "request", "DELETE", path]),

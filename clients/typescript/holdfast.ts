@@ -1956,12 +1956,17 @@ export class Client {
 
   /**
    * Reads the figures of any number of items, by name. Unknown items are left out. The figures are
-   * one node's, and may lag by a moment. Rejects with a `HoldfastError`.
+   * one node's, and may lag by a moment. With `region`, `available` and `state` are those for a
+   * buyer of that region. Rejects with a `HoldfastError`.
    */
-  async stock(items: readonly string[]): Promise<Map<string, Stock>> {
+  async stock(
+    items: readonly string[],
+    options: { region?: string } = {},
+  ): Promise<Map<string, Stock>> {
+    const region = queryOf(members(rejectMisspelt(options, ["region"]), ["region"]));
     const rows = new Map<string, Stock>();
     for (const query of stockQueries(items)) {
-      const page = await this.request("GET", `/v1/stock?${query}`);
+      const page = await this.request("GET", `/v1/stock?${query}${region && `&${region}`}`);
       for (const row of page.items as Stock[]) rows.set(row.item, row);
     }
     return rows;
@@ -2226,10 +2231,13 @@ export class Client {
     yield* this.#list<Item>("/v1/items", "items");
   }
 
-  /** Lists the figures of all items, or of those whose names begin with `prefix`. */
-  async *listStock(options: { prefix?: string } = {}): AsyncGenerator<Stock> {
-    const filter = filters(options, ["prefix"]);
-    yield* this.#list<Stock>("/v1/stock", "items", filter.prefix ? filter : {});
+  /**
+   * Lists the figures of all items, or of those whose names begin with `prefix`. `region` works as
+   * in `stock`.
+   */
+  async *listStock(options: { prefix?: string; region?: string } = {}): AsyncGenerator<Stock> {
+    const { prefix, ...filter } = filters(options, ["prefix", "region"]);
+    yield* this.#list<Stock>("/v1/stock", "items", prefix ? { prefix, ...filter } : filter);
   }
 
   /** Lists an item's holds. */
@@ -2348,11 +2356,15 @@ export class Client {
     }
   }
 
-  /** Reads an item's figures. Rejects with a `HoldfastError`. */
-  async availability(item: string, options: { linearizable?: boolean } = {}): Promise<Json> {
-    const { linearizable } = rejectMisspelt(options, ["linearizable"]);
-    const query = linearizable ? "?consistency=linearizable" : "";
-    return this.request("GET", itemPath(item, `/availability${query}`));
+  /** Reads an item's figures, with `region` as in `stock`. Rejects with a `HoldfastError`. */
+  async availability(
+    item: string,
+    options: { linearizable?: boolean; region?: string } = {},
+  ): Promise<Json> {
+    const given = rejectMisspelt(options, ["linearizable", "region"]);
+    const consistency = given.linearizable ? { consistency: "linearizable" } : {};
+    const query = queryOf({ ...consistency, ...members(given, ["region"]) });
+    return this.request("GET", itemPath(item, `/availability${query && `?${query}`}`));
   }
 
   /** Lists items or holds, fetching page after page. Rejects with a `HoldfastError`. */

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::adjustments::adjustment;
-use super::encoding::not_a;
+use super::encoding::{not_a, query_of};
 use super::{Answered, CallError, Client, Listing, StockRow, path_segment};
 use crate::runtime::Instant;
 
@@ -106,9 +106,34 @@ impl Client {
         &self,
         items: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<BTreeMap<String, StockRow>, CallError> {
+        self.read_stock(items, None).await
+    }
+
+    /// As [`Client::stock`], with `available` and `state` for a buyer of `region`.
+    ///
+    /// An item without regions counts as usual. An item that has closed this region, or has only
+    /// others, is closed.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::stock`]. A node that does not know the parameter refuses it.
+    pub async fn stock_in_region(
+        &self,
+        items: impl IntoIterator<Item = impl AsRef<str>>,
+        region: &str,
+    ) -> Result<BTreeMap<String, StockRow>, CallError> {
+        self.read_stock(items, Some(region)).await
+    }
+
+    async fn read_stock(
+        &self,
+        items: impl IntoIterator<Item = impl AsRef<str>>,
+        region: Option<&str>,
+    ) -> Result<BTreeMap<String, StockRow>, CallError> {
+        let region = query_of(&[("region", region)]);
         let mut rows = BTreeMap::new();
         for query in queries(items)? {
-            let body = self.get(&format!("/v1/stock?{query}")).await?.body;
+            let body = self.get(&format!("/v1/stock?{query}{region}")).await?.body;
             let page: StockRows =
                 serde_json::from_value(body).map_err(|e| not_a("a stock list", e))?;
             rows.extend(page.items.into_iter().map(|row| (row.item.clone(), row)));
@@ -118,7 +143,16 @@ impl Client {
 
     /// Lists the figures of the items whose names begin with `prefix`, or of all, by name.
     pub fn list_stock(&self, prefix: Option<&str>) -> Listing<StockRow> {
-        let filters = [("prefix", prefix.filter(|prefix| !prefix.is_empty()))];
+        self.stock_listing(prefix, None)
+    }
+
+    /// As [`Client::list_stock`], for a buyer of `region` as in [`Client::stock_in_region`].
+    pub fn list_stock_in_region(&self, prefix: Option<&str>, region: &str) -> Listing<StockRow> {
+        self.stock_listing(prefix, Some(region))
+    }
+
+    fn stock_listing(&self, prefix: Option<&str>, region: Option<&str>) -> Listing<StockRow> {
+        let filters = [("prefix", prefix.filter(|prefix| !prefix.is_empty())), ("region", region)];
         self.listing("/v1/stock", &filters, "items", serde_json::from_value)
     }
 
