@@ -337,3 +337,15 @@ fn item_that_never_ships_is_set_shown_exported_and_imported() {
     assert_eq!(run(&other, "item close mug", 0)["affects"]["unshipped"], 0);
     assert_eq!(run(&url, "item set card --shipping", 0)["ships"], Value::Null);
 }
+
+#[test]
+fn stock_is_shown_for_a_buyers_region() {
+    let url = shop();
+    run(&url, "item create mug --total 9", 0);
+    run(&url, "item create cam --total 5 --region eu=5", 0);
+    assert_eq!(figures(&url, "cam --region eu", ["state", "available"]), json!(["on-sale", 5]));
+    assert_eq!(figures(&url, "cam --region us", ["state", "available"]), json!(["closed", 0]));
+    let table = text(&url, "item stock cam mug --region us", 0);
+    assert_eq!(row(&table, "cam")[..3], ["cam", "closed", "0"]);
+    assert_eq!(row(&table, "mug")[..3], ["mug", "on-sale", "9"]);
+}

@@ -235,12 +235,16 @@ hall.json:
         /// Show each bucket.
         #[arg(long)]
         buckets: bool,
+        /// Show the state and the available units for a buyer of this region.
+        #[arg(long)]
+        region: Option<String>,
     },
     /// Show the stock of several items, from the contacted node's replicas.
     ///
     /// Exits 1 if a named item does not exist; the others are still shown.
     #[command(after_help = "Examples:
   holdfast item stock mug cup poster
+  holdfast item stock camera tripod --region us
   holdfast item stock --prefix mug/ --json")]
     Stock(stock::StockArgs),
     #[command(flatten)]
@@ -356,10 +360,11 @@ impl ItemVerb {
             ItemVerb::Delete { item, if_match, yes } => {
                 return Box::pin(Ending::Delete { if_match }.run(&item, yes, &global)).await;
             }
-            ItemVerb::Availability { item, linearizable, buckets } => {
+            ItemVerb::Availability { item, linearizable, buckets, region } => {
                 let consistency = if linearizable { "linearizable" } else { "local" };
                 let detail = if buckets { "&detail=buckets" } else { "" };
-                let tail = format!("/availability?consistency={consistency}{detail}");
+                let region = stock::region_query(region.as_deref());
+                let tail = format!("/availability?consistency={consistency}{detail}{region}");
                 client.get(&item_path(&item, &tail)).await?.body
             }
             ItemVerb::Stock(stock) => return stock.run(&client, console).await,

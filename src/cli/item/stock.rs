@@ -25,6 +25,9 @@ pub(crate) struct StockArgs {
     /// Show all items whose ids begin with this text instead.
     #[arg(long, conflicts_with = "items")]
     prefix: Option<String>,
+    /// Show the state and the available units for a buyer of this region.
+    #[arg(long)]
+    region: Option<String>,
 }
 
 impl StockArgs {
@@ -38,9 +41,10 @@ impl StockArgs {
         });
         let by_prefix = self.prefix.as_deref().map(path_segment);
         let by_prefix = by_prefix.map(|prefix| format!("prefix={prefix}&limit={LIST_LIMIT_MAX}"));
+        let region = region_query(self.region.as_deref());
         let mut items: Vec<Value> = Vec::new();
         for query in by_name.chain(by_prefix) {
-            for_each_listed(client, &format!("/v1/stock?{query}"), async |item| {
+            for_each_listed(client, &format!("/v1/stock?{query}{region}"), async |item| {
                 items.push(item.clone());
                 Ok(())
             })
@@ -64,4 +68,9 @@ impl StockArgs {
         let quoted: Vec<String> = names.iter().map(|name| format!("{name:?}")).collect();
         Err(CliError::Broken(format!("no such item: {}", quoted.join(", "))))
     }
+}
+
+/// Returns the end of a query that names the buyer's region, if there is one.
+pub(super) fn region_query(region: Option<&str>) -> String {
+    region.map(|region| format!("&region={}", path_segment(region))).unwrap_or_default()
 }
