@@ -262,6 +262,7 @@ keys! {
         /// immediately.
         waiters_max: usize = 4_096, integer(0, 1_000_000);
         /// The maximum age of a `sold-out` verdict: the time since every bucket was seen empty.
+        /// Only a first, unpaid placement gets a verdict from before its arrival.
         sold_out_age_ms_max: u64 = 100, integer(1, 10_000);
         /// The minimum interval between polls of an item's buckets for a `sold-out` verdict.
         collect_every_ms: u64 = 50, integer(1, 10_000);

@@ -13,8 +13,9 @@ use holdfast_ledger::{
 };
 
 use super::dry_change::as_exhausted;
+use super::evidence::Evidence;
 use super::exchange::StockExchange;
-use super::waiters::WaiterNotice;
+use super::waiters::{Arrival, WaiterNotice};
 use crate::raft::PackedCommand;
 use crate::routing::{Routed, SpreadLayout, cause_of, is_dry, is_referred, item_of};
 use crate::runtime::{self, Instant};
@@ -27,6 +28,8 @@ struct DrySite {
     name: ItemName,
     /// `None` if the bucket has become dormant, or its item is gone.
     lack: Option<Lack>,
+    /// The evidence on which the command may be refused.
+    needs: Evidence,
 }
 
 impl DrySite {
@@ -102,7 +105,7 @@ impl StockExchange {
         mut last: Reply,
         deadline: Instant,
     ) -> WaitEnd {
-        let arrived = runtime::now();
+        let arrival = Arrival { at: runtime::now(), needs: site.needs };
         let shard = addressed.shard;
         let name = site.name.borrowed();
         let mut found = self.locate(shard, site);
@@ -116,12 +119,12 @@ impl StockExchange {
         };
         // A close deadline shortens the wait.
         let limits = self.waiters.limits;
-        let left = time_between(arrived, deadline);
+        let left = time_between(arrival.at, deadline);
         let margin = limits.reply_margin(left);
-        let until = arrived + limits.wait_max.min(left.saturating_sub(margin));
+        let until = arrival.at + limits.wait_max.min(left.saturating_sub(margin));
         let since = self.ledger_time(shard);
         loop {
-            if let Some(notice) = self.cached_verdict(shard, lack.bucket) {
+            if let Some(notice) = self.cached_verdict(shard, lack.bucket, arrival) {
                 self.meter.waited(true);
                 return self.refuse(addressed, site, Some(notice), deadline).await;
             }
@@ -134,7 +137,7 @@ impl StockExchange {
                 let Some(current) = current else { return WaitEnd::Replied(last) };
                 (lack, layout) = current;
             }
-            let Some(mut wait) = self.waiters.wait(lack.bucket, lack.units, since, arrived) else {
+            let Some(mut wait) = self.waiters.wait(lack.bucket, lack.units, since, arrival) else {
                 return WaitEnd::Replied(last);
             };
             if wait.begins_pull {
@@ -167,13 +170,13 @@ impl StockExchange {
                 break;
             }
         }
-        // No stock arrived. The home shard may be able to prove that the item is sold out.
+        // No stock arrived. A check may be able to prove that the item is sold out.
         self.meter.waited(true);
         let region = layout.region_of(lack.bucket.bucket).unwrap_or_default();
         // Leave time to deliver the reply.
         let check_deadline = self.step_deadline().min(deadline - margin);
-        self.check_sold_out(shard, lack.bucket, region, check_deadline).await;
-        if let Some(notice) = self.cached_verdict(shard, lack.bucket) {
+        self.check_sold_out(shard, lack.bucket, region, site.needs, check_deadline).await;
+        if let Some(notice) = self.cached_verdict(shard, lack.bucket, arrival) {
             return self.refuse(addressed, site, Some(notice), deadline).await;
         }
         if self.is_collapsed(shard, name) {
@@ -214,7 +217,7 @@ impl StockExchange {
             PackedCommand::Place(place) => state.ledger.lack_of_placement(place.borrowed(), why),
             PackedCommand::Other(other) => state.ledger.lack_of(other, why),
         };
-        Some(DrySite { name, lack })
+        Some(DrySite { name, lack, needs: Evidence::needed_by(command, &state.ledger) })
     }
 
     /// Returns the item of a command, or of its `line`, if that is known to have several buckets.
@@ -242,10 +245,15 @@ impl StockExchange {
         is_spread.then(|| name.owned())
     }
 
-    /// Returns the cached sold-out verdict if the bucket is still empty.
-    fn cached_verdict(&self, shard: ShardId, bucket: BucketRef) -> Option<WaiterNotice> {
+    /// Returns the cached sold-out verdict if the request accepts it and the bucket is still empty.
+    fn cached_verdict(
+        &self,
+        shard: ShardId,
+        bucket: BucketRef,
+        arrival: Arrival,
+    ) -> Option<WaiterNotice> {
         let own = self.local_level(shard, bucket)?;
-        let notice = self.waiters.verdict(bucket, own.credits, runtime::now())?;
+        let notice = self.waiters.verdict(bucket, own.credits, arrival, runtime::now())?;
         (own.free == 0).then_some(notice)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! A placement at a dry bucket waits (`dry_bucket`) while its leader pulls stock (`pull`) from
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
+//! A purchase that has begun is refused only on new readings (`evidence`).
 //! Background tasks fill floors and quotas (`distribution`), move stock ahead of demand
 //! (`balancer`) and repeat lost messages (`delivery`).
 //!
@@ -16,6 +17,7 @@ mod donor;
 mod double_collect;
 mod dry_bucket;
 mod dry_change;
+mod evidence;
 mod exchange;
 #[cfg(test)]
 mod fixtures;

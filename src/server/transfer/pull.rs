@@ -1,8 +1,8 @@
 //! The receiving side of a transfer.
 //!
 //! One task pulls for all waiters of a bucket. It reads the other buckets' levels, asks the best
-//! donors, accepts their stock and wakes the waiters. If no bucket has stock, it asks the item's
-//! home shard for a sold-out verdict.
+//! donors, accepts their stock and wakes the waiters. If no bucket has stock, it asks for a
+//! sold-out verdict.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,11 +65,12 @@ impl StockExchange {
         let deadline = runtime::now() + self.waiters.limits.pull_timeout();
         let bucket = layout.bucket(own.bucket);
         let region = own.region;
+        let began = runtime::now();
         let survey = self.survey(layout, deadline).await;
         let left = survey.left_for(region, layout.buckets().len());
         // The last units would otherwise follow each oversized request, at two entries each.
         if let Some(free) = left.filter(|free| (1..queue.largest).contains(free)) {
-            self.waiters.notify_too_little(bucket, free);
+            self.waiters.notify_too_little(bucket, free, began);
             queue = self.waiters.queue(bucket, own.free);
             if queue.units == 0 {
                 return false;
@@ -90,8 +91,8 @@ impl StockExchange {
         }
         self.meter.pulled_nothing();
         match left {
-            Some(0) => self.check_sold_out(shard, bucket, region, deadline).await,
-            Some(free) => self.waiters.notify_too_little(bucket, free),
+            Some(0) => self.check_sold_out(shard, bucket, region, queue.needs, deadline).await,
+            Some(free) => self.waiters.notify_too_little(bucket, free, began),
             None => {}
         }
         false

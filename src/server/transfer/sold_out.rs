@@ -4,12 +4,17 @@
 //! serves all requests that arrived before its first round. A sold-out verdict also serves later
 //! requests while it is fresh. One check runs at a time per item and region; requests that cannot
 //! use it share the next.
+//!
+//! The home shard's answer does not say when its readings began. A bucket's leader that needs
+//! [`Evidence::Fresh`] therefore reads the buckets itself, which any node may do: each reading
+//! passes its own leader's fence, and the home shard's proves the layout.
 
 use std::time::Duration;
 
 use holdfast_ledger::{BucketId, BucketRef, ItemRef, ItemView, RegionOrdinal, ShardId};
 
 use super::double_collect::{Reading, Round, check_round, compare_rounds};
+use super::evidence::Evidence;
 use super::exchange::StockExchange;
 use super::levels::free_for;
 use super::verdict_cache::CachedVerdict;
@@ -25,11 +30,24 @@ impl StockExchange {
         region: RegionOrdinal,
         deadline: Instant,
     ) -> Option<BucketResponse> {
+        self.own_verdict(home, item, region, Evidence::Cached, deadline).await
+    }
+
+    /// Returns this node's last verdict if that has the evidence, and otherwise makes a new one.
+    async fn own_verdict(
+        &self,
+        home: ShardId,
+        item: ItemRef,
+        region: RegionOrdinal,
+        evidence: Evidence,
+        deadline: Instant,
+    ) -> Option<BucketResponse> {
         let requested_at = runtime::now();
         let cell = self.verdicts.cell((item, region));
         let mut last = runtime::timeout_at(deadline, cell.lock()).await.ok()?;
         let now = runtime::now();
         if let Some(verdict) = last.as_ref()
+            && (evidence == Evidence::Cached || verdict.began >= requested_at)
             && verdict.serves(requested_at, now, &self.waiters.limits)
         {
             return Some(verdict.response(now));
@@ -87,19 +105,20 @@ impl StockExchange {
         round
     }
 
-    /// Requests a verdict from the home shard, and notifies the waiters if the item is sold out.
+    /// Gets a verdict with this evidence, and notifies the waiters if the item is sold out.
     pub(crate) async fn check_sold_out(
         &self,
         shard: ShardId,
         bucket: BucketRef,
         region: RegionOrdinal,
+        evidence: Evidence,
         deadline: Instant,
     ) {
         let requested_at = runtime::now();
         let item = item_of(bucket);
         let home = self.router.directory.home_of(item);
-        let response = if self.router.leads(home) {
-            Box::pin(self.sold_out_verdict((home, item), region, deadline)).await
+        let response = if evidence == Evidence::Fresh || self.router.leads(home) {
+            Box::pin(self.own_verdict(home, item, region, evidence, deadline)).await
         } else {
             self.router.call_leader(home, BucketRequest::SoldOut(item, region), deadline).await
         };
@@ -112,7 +131,7 @@ impl StockExchange {
             return;
         }
         let age = Duration::from_micros(age_us);
-        let verdict = SoldOutVerdict { may_return, credits, requested_at, age };
+        let verdict = SoldOutVerdict { may_return, credits, requested_at, age, evidence };
         self.waiters.notify_sold_out(bucket, verdict, runtime::now());
     }
 }

@@ -1,4 +1,4 @@
-//! Caches sold-out verdicts on the leader of an item's home shard.
+//! Caches sold-out verdicts on the node that has made them, usually the home shard's leader.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -13,6 +13,7 @@ use holdfast_ledger::{BucketRef, UnixMs};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::evidence::Evidence;
 use crate::routing::Rank;
 use crate::runtime::{Instant, suspend};
 use crate::shard::time_between;
@@ -49,15 +50,34 @@ pub(crate) enum WaiterNotice {
     },
 }
 
+/// The moment at which a request began to wait, and the readings that may refuse it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Arrival {
+    pub(crate) at: Instant,
+    pub(crate) needs: Evidence,
+}
+
+impl Arrival {
+    /// Returns whether readings that began at `began` or later may refuse the request.
+    fn accepts_readings(self, began: Instant) -> bool {
+        self.needs == Evidence::Cached || self.at <= began
+    }
+
+    /// Returns whether a verdict has the evidence that the request needs, whatever its age.
+    fn accepts_verdict(self, verdict: &SoldOutVerdict) -> bool {
+        verdict.evidence >= self.needs && self.accepts_readings(verdict.requested_at)
+    }
+}
+
 #[derive(Debug)]
 struct Waiter {
     quantity: u64,
     since: UnixMs,
-    arrived: Instant,
+    arrival: Arrival,
     sender: oneshot::Sender<WaiterNotice>,
 }
 
-/// A sold-out verdict received from the home shard.
+/// A sold-out verdict as a dry bucket has received it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SoldOutVerdict {
     pub(crate) may_return: bool,
@@ -67,6 +87,8 @@ pub(crate) struct SoldOutVerdict {
     pub(crate) requested_at: Instant,
     /// The verdict was true at most this long before `requested_at`.
     pub(crate) age: Duration,
+    /// `Fresh` if all its readings began after `requested_at`.
+    pub(crate) evidence: Evidence,
 }
 
 impl SoldOutVerdict {
@@ -104,6 +126,8 @@ pub(crate) struct QueueSummary {
     pub(crate) servable: u64,
     /// The ledger time at which the oldest waiter arrived.
     pub(crate) since: Option<UnixMs>,
+    /// The strictest evidence that a waiter needs.
+    pub(crate) needs: Evidence,
 }
 
 impl QueueSummary {
@@ -159,7 +183,7 @@ impl StockWaiters {
         bucket: BucketRef,
         quantity: u64,
         since: UnixMs,
-        arrived: Instant,
+        arrival: Arrival,
     ) -> Option<Wait> {
         let mut table = self.table.lock();
         if table.waiting >= self.limits.waiters_max {
@@ -170,7 +194,7 @@ impl StockWaiters {
         let number = table.next;
         let (sender, receiver) = oneshot::channel();
         let dry = table.buckets.entry(bucket).or_default();
-        dry.waiters.insert(number, Waiter { quantity, since, arrived, sender });
+        dry.waiters.insert(number, Waiter { quantity, since, arrival, sender });
         let begins_pull = !std::mem::replace(&mut dry.is_pulling, true);
         Some(Wait { waiters: Arc::clone(self), bucket, number, receiver, begins_pull })
     }
@@ -209,6 +233,7 @@ impl StockWaiters {
             queue.units = queue.units.saturating_add(waiter.quantity);
             queue.largest = queue.largest.max(waiter.quantity);
             queue.since = Some(queue.since.map_or(waiter.since, |since| since.min(waiter.since)));
+            queue.needs = queue.needs.max(waiter.arrival.needs);
             is_served = is_served && queue.units <= free;
             if is_served {
                 queue.servable = queue.units;
@@ -234,19 +259,26 @@ impl StockWaiters {
         served
     }
 
-    /// Notifies the waiters that need more than the `free` units of all buckets together.
-    pub(crate) fn notify_too_little(&self, bucket: BucketRef, free: u64) {
-        self.notify(bucket, WaiterNotice::TooLittle { free }, |waiter| waiter.quantity > free);
+    /// Notifies the waiters that need more than the `free` units of all buckets together. The
+    /// readings of those units `began` at that time.
+    pub(crate) fn notify_too_little(&self, bucket: BucketRef, free: u64, began: Instant) {
+        self.notify(bucket, WaiterNotice::TooLittle { free }, |waiter| {
+            waiter.quantity > free && waiter.arrival.accepts_readings(began)
+        });
     }
 
-    /// Caches a verdict and notifies the waiters that arrived before it, or all if it is fresh.
+    /// Caches a verdict and notifies the waiters that arrived before it. While it is young, it also
+    /// serves later waiters that accept a cached one.
     pub(crate) fn notify_sold_out(&self, bucket: BucketRef, verdict: SoldOutVerdict, now: Instant) {
         if let Some(dry) = self.table.lock().buckets.get_mut(&bucket) {
             dry.verdict = Some(verdict);
         }
         let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
         let notice = WaiterNotice::SoldOut { may_return: verdict.may_return };
-        self.notify(bucket, notice, |waiter| is_young || verdict.is_after(waiter.arrived));
+        self.notify(bucket, notice, |Waiter { arrival, .. }| match arrival.needs {
+            Evidence::Cached => is_young || verdict.is_after(arrival.at),
+            Evidence::Fresh => arrival.accepts_verdict(&verdict),
+        });
     }
 
     /// Ends the waits that match, with this notice.
@@ -260,16 +292,18 @@ impl StockWaiters {
         }
     }
 
-    /// Returns the cached verdict if it is fresh and the bucket has not been credited since.
+    /// Returns the cached verdict if it is young, the request accepts it, and the bucket has not
+    /// been credited since.
     pub(crate) fn verdict(
         &self,
         bucket: BucketRef,
         credits: u64,
+        arrival: Arrival,
         now: Instant,
     ) -> Option<WaiterNotice> {
         let mut table = self.table.lock();
         let dry = table.buckets.get_mut(&bucket)?;
-        let verdict = dry.verdict?;
+        let verdict = dry.verdict.filter(|verdict| arrival.accepts_verdict(verdict))?;
         let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
         if is_young && verdict.credits == credits || planted(Fault::SoldOutForever) {
             return Some(WaiterNotice::SoldOut { may_return: verdict.may_return });
@@ -297,8 +331,12 @@ mod tests {
         StockWaiters::new(TransferLimits { waiters_max, ..TransferLimits::for_tests() })
     }
 
+    fn unpaid() -> Arrival {
+        Arrival { at: runtime::now(), needs: Evidence::Cached }
+    }
+
     fn wait(waiters: &Arc<StockWaiters>, quantity: u64, since: u64) -> Wait {
-        waiters.wait(BUCKET, quantity, UnixMs(since), runtime::now()).expect("room")
+        waiters.wait(BUCKET, quantity, UnixMs(since), unpaid()).expect("room")
     }
 
     fn received(wait: &mut Wait) -> Option<WaiterNotice> {
@@ -327,7 +365,7 @@ mod tests {
         crate::raft::fixtures::run(async {
             let waiters = waiters(1);
             let first = wait(&waiters, 1, 10);
-            assert!(waiters.wait(BUCKET, 1, UnixMs(11), runtime::now()).is_none());
+            assert!(waiters.wait(BUCKET, 1, UnixMs(11), unpaid()).is_none());
             assert!(!waiters.end_pull(BUCKET), "somebody waits");
             drop(first);
             assert_eq!(waiters.waiting(), 0);
@@ -344,19 +382,54 @@ mod tests {
             let came = runtime::now();
             let ms = Duration::from_millis;
             let mut early = wait(&waiters, 1, 10);
-            let old =
-                SoldOutVerdict { may_return: true, credits: 4, requested_at: came, age: ms(1) };
+            let old = SoldOutVerdict {
+                may_return: true,
+                credits: 4,
+                requested_at: came,
+                age: ms(1),
+                evidence: Evidence::Cached,
+            };
             waiters.notify_sold_out(BUCKET, old, came + ms(200));
             assert_eq!(received(&mut early), None, "it came after that moment, which is old");
             let new = SoldOutVerdict { requested_at: runtime::now() + ms(2), ..old };
             waiters.notify_sold_out(BUCKET, new, came + ms(400));
             assert_eq!(received(&mut early), Some(WaiterNotice::SoldOut { may_return: true }));
             let now = new.requested_at + ms(99);
-            assert!(waiters.verdict(BUCKET, 4, now).is_some());
-            assert!(waiters.verdict(BUCKET, 4, now + ms(1)).is_none(), "it is too old");
+            assert!(waiters.verdict(BUCKET, 4, unpaid(), now).is_some());
+            assert!(waiters.verdict(BUCKET, 4, unpaid(), now + ms(1)).is_none(), "it is too old");
             waiters.notify_sold_out(BUCKET, new, now);
-            assert!(waiters.verdict(BUCKET, 5, now).is_none(), "a credit ends it");
-            assert!(waiters.verdict(BUCKET, 4, now).is_none(), "for good");
+            assert!(waiters.verdict(BUCKET, 5, unpaid(), now).is_none(), "a credit ends it");
+            assert!(waiters.verdict(BUCKET, 4, unpaid(), now).is_none(), "for good");
+        });
+    }
+
+    #[test]
+    fn paid_waiter_is_refused_only_on_readings_that_began_after_it_arrived() {
+        crate::raft::fixtures::run(async {
+            let waiters = waiters(9);
+            let before = runtime::now();
+            let arrival = Arrival { at: before + Duration::from_millis(1), needs: Evidence::Fresh };
+            let wait = || waiters.wait(BUCKET, 2, UnixMs(10), arrival).expect("room");
+            let mut paid = wait();
+            assert_eq!(waiters.queue(BUCKET, 0).needs, Evidence::Fresh);
+            waiters.notify_too_little(BUCKET, 1, before);
+            assert_eq!(received(&mut paid), None);
+            waiters.notify_too_little(BUCKET, 1, arrival.at);
+            assert_eq!(received(&mut paid), Some(WaiterNotice::TooLittle { free: 1 }));
+
+            let mut paid = wait();
+            for (requested_at, evidence, expected) in [
+                (before, Evidence::Fresh, None),
+                (arrival.at, Evidence::Cached, None),
+                (arrival.at, Evidence::Fresh, Some(WaiterNotice::SoldOut { may_return: true })),
+            ] {
+                let age = Duration::ZERO;
+                let verdict =
+                    SoldOutVerdict { may_return: true, credits: 4, requested_at, age, evidence };
+                waiters.notify_sold_out(BUCKET, verdict, arrival.at);
+                assert_eq!(received(&mut paid), expected, "{verdict:?}");
+                assert_eq!(waiters.verdict(BUCKET, 4, arrival, arrival.at), expected);
+            }
         });
     }
 
@@ -365,7 +438,7 @@ mod tests {
         crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let (mut large, mut small) = (wait(&waiters, 5, 10), wait(&waiters, 2, 11));
-            waiters.notify_too_little(BUCKET, 3);
+            waiters.notify_too_little(BUCKET, 3, runtime::now());
             assert_eq!(received(&mut large), Some(WaiterNotice::TooLittle { free: 3 }));
             assert_eq!(received(&mut small), None);
         });
@@ -376,7 +449,7 @@ mod tests {
         crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let (mut first, mut second) = (wait(&waiters, 3, 10), wait(&waiters, 1, 11));
-            waiters.notify_too_little(BUCKET, 3);
+            waiters.notify_too_little(BUCKET, 3, runtime::now());
             assert_eq!(waiters.serve(BUCKET, 3), 3);
             assert_eq!(received(&mut first), Some(WaiterNotice::Retry));
             assert_eq!(received(&mut second), None, "the units are promised");

@@ -7,6 +7,7 @@ mod collapsed;
 mod keys;
 mod lasting;
 pub(crate) mod orders;
+mod paid;
 
 use serde_json::{Value, json};
 

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{BundleRole, CartPart, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
+use super::{
+    BundleRole, CONTINUED_PROBE_KEY, CartPart, CartRole, CartTerms, LinePart, LineSite, WholeLine,
+    line_key,
+};
 use crate::collect::CollectTree;
 use crate::format::page::value;
 use crate::planted::{Fault, planted};
@@ -46,6 +49,18 @@ impl Place {
         PlaceOptions { bundle: None, paid: false, ..self.options.clone() }
             .write_identity(&mut bytes);
         xxh3_64_with_seed(&bytes, seed)
+    }
+}
+
+impl PlaceRef<'_> {
+    /// Returns whether this is a line of a cart that is placed already, or the probe of a line for
+    /// a purchase that has begun. Neither has the options of its cart.
+    pub fn continues_cart(&self) -> bool {
+        match self.options.cart.as_deref() {
+            Some(CartRole::Line { .. }) => true,
+            Some(CartRole::Probe { .. }) => self.key == CONTINUED_PROBE_KEY,
+            Some(CartRole::Cart(_) | CartRole::Whole { .. }) | None => false,
+        }
     }
 }
 
@@ -227,13 +242,25 @@ pub struct CartDriver<'a> {
     lines: Vec<Option<HoldView>>,
     /// A line whose bucket has become dormant.
     referred: Option<usize>,
+    /// Whether the buyer has held units for this purchase before.
+    continues_purchase: bool,
 }
 
 impl<'a> CartDriver<'a> {
     pub fn new(order: &'a CartOrder, survey: CartSurvey) -> CartDriver<'a> {
         let turns = (0..order.lines.len()).collect();
         let lines = vec![None; order.lines.len()];
-        CartDriver { order, survey, seated: None, turns, cart: None, lines, referred: None }
+        let continues_purchase = order.cart.borrowed().continues_purchase();
+        CartDriver {
+            order,
+            survey,
+            seated: None,
+            turns,
+            cart: None,
+            lines,
+            referred: None,
+            continues_purchase,
+        }
     }
 
     /// Continues a gathering cart. `refused` is the result of [`CartOrder::expand_as`].
@@ -261,6 +288,11 @@ impl<'a> CartDriver<'a> {
         self.seated = Some(own);
     }
 
+    /// Notes that the cart's key has a record, so that the attempt may renew an order.
+    pub fn note_known_key(&mut self) {
+        self.continues_purchase = true;
+    }
+
     /// Returns the commands to send now, in parallel.
     pub fn pending(&self) -> Vec<(CartStep, Command)> {
         let CartDriver { order, survey, .. } = self;
@@ -279,10 +311,17 @@ impl<'a> CartDriver<'a> {
             let sites = survey.sites.clone();
             CartRole::Cart(CartTerms { request, life_ms, sites })
         } else {
-            let probe = |at: &usize| (CartStep::Probe(*at), order.lines[*at].probe());
+            let probe = |at: &usize| (CartStep::Probe(*at), self.probe_of(&order.lines[*at]));
             return survey.doubtful.iter().map(probe).collect();
         };
         vec![(CartStep::Cart, own.command(&own.key, role))]
+    }
+
+    fn probe_of(&self, line: &Place) -> Command {
+        if self.continues_purchase {
+            return line.command(CONTINUED_PROBE_KEY, CartRole::Probe { request: 0 });
+        }
+        line.probe()
     }
 
     fn pending_for(&self, cart: &HoldView) -> Vec<(CartStep, Command)> {

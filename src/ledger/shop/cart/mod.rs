@@ -73,6 +73,9 @@ const LINE_KEY_BYTES_MAX: usize = 54;
 const KEY_SEPARATOR: char = '\u{1f}';
 /// The key of a line whose cart has no id yet: the first one of the id 0, which no record has.
 pub(crate) const UNPLACED_LINE_KEY: &str = "hld_00000000000000000000000000000000\u{1f}0";
+/// The key of a probe for a purchase that has begun: the second one of the id 0. A node of any
+/// release reads it as an ordinary probe, which a new option or role would not allow.
+const CONTINUED_PROBE_KEY: &str = "hld_00000000000000000000000000000000\u{1f}1";
 
 /// The bucket that owns a line's buyer. Buyers never change buckets, nor buckets shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -127,7 +127,7 @@ impl Gateway {
         if !order.contested_items().is_empty() {
             return Box::pin(self.drive_seated(order, deadline)).await;
         }
-        let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
+        let driver = self.new_driver(order, deadline).await?;
         self.drive(order, driver, deadline).await
     }
 

@@ -4,7 +4,7 @@
 //! The cart's own units are always taken first. If their turn is later, the cart names the units
 //! that are left for it. A retry cannot repeat that choice, so it continues from its key's receipt.
 
-use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
+use holdfast_ledger::shop::cart::{CartOrder, CartOutcome, CartStep};
 use holdfast_ledger::shop::seats::UnitIds;
 use holdfast_ledger::{Answer, Found, ItemName, Ledger, Query, Receipt, Refusal};
 
@@ -33,7 +33,7 @@ impl Gateway {
         let mut choices = 0..CHOICES_MAX;
         loop {
             let (receipt, origin) = self.cart_receipt(order, deadline).await?;
-            let mut driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
+            let mut driver = self.new_driver(order, deadline).await?;
             let is_new = receipt == Some(Receipt::Unknown) && choices.next().is_some();
             let mut is_seated = false;
             if let Some(Receipt::Committed(hold)) = receipt

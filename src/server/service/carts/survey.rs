@@ -1,6 +1,6 @@
 //! Finds the buckets of a cart's lines, and the lines that need a probe.
 
-use holdfast_ledger::shop::cart::{CartOrder, CartSurvey, LineSite};
+use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartSurvey, LineSite};
 use holdfast_ledger::{Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId};
 
 use super::CartError;
@@ -16,8 +16,23 @@ pub(super) struct FoundSite {
 }
 
 impl Gateway {
+    /// Surveys a cart, and returns the driver of its steps.
+    pub(super) async fn new_driver<'a>(
+        &self,
+        order: &'a CartOrder,
+        deadline: Instant,
+    ) -> Result<CartDriver<'a>, CartError> {
+        let survey = self.survey_cart(order, deadline).await?;
+        let has_probes = !survey.doubtful.is_empty();
+        let mut driver = CartDriver::new(order, survey);
+        if has_probes && order.is_order() && self.knows_key(order.cart.borrowed().key_scope()) {
+            driver.note_known_key();
+        }
+        Ok(driver)
+    }
+
     /// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.
-    pub(super) async fn survey_cart(
+    async fn survey_cart(
         &self,
         order: &CartOrder,
         deadline: Instant,

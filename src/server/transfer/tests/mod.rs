@@ -25,8 +25,9 @@ use holdfast_ledger::{
     Release, SchemaVersion, SendStock, Settings, SettleStock, ShardId, UnixMs,
 };
 
+use super::evidence::Evidence;
 use super::levels::pair_of;
-use super::waiters::Wait;
+use super::waiters::{Arrival, Wait};
 use super::{SalesRatePolicy, StockExchange, StockPolicy, TransferLimits};
 use crate::kit;
 use crate::raft::fixtures::{
@@ -195,7 +196,7 @@ impl Node {
     /// Queues a buyer at a bucket, and starts no pull for that buyer.
     fn wait(&self, bucket: BucketId, quantity: u64) -> Wait {
         let waiters = &self.exchange.waiters;
-        waiters.wait(self.bucket(bucket), quantity, UnixMs(1), runtime::now()).expect("room")
+        waiters.wait(self.bucket(bucket), quantity, UnixMs(1), unpaid()).expect("room")
     }
 
     /// Returns a placement that belongs to a bucket. Its key begins with `prefix`.
@@ -232,6 +233,11 @@ impl Node {
         };
         self.apply(HOME, Command::LowerBegin(begin)).await;
     }
+}
+
+/// Returns the arrival of a first placement.
+fn unpaid() -> Arrival {
+    Arrival { at: runtime::now(), needs: Evidence::Cached }
 }
 
 fn deadline() -> Instant {

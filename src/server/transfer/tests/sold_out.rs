@@ -27,7 +27,9 @@ impl Node {
     async fn notice_at(&self, bucket: BucketId) -> Option<WaiterNotice> {
         let (mut wait, region) = (self.wait(bucket, 1), self.level(bucket).region);
         let shard = self.shard_of(bucket);
-        self.exchange.check_sold_out(shard, self.bucket(bucket), region, deadline()).await;
+        self.exchange
+            .check_sold_out(shard, self.bucket(bucket), region, Evidence::Cached, deadline())
+            .await;
         wait.notice().now_or_never().flatten()
     }
 }
@@ -112,7 +114,7 @@ fn bucket_drops_a_verdict_from_before_a_suspension_of_its_machine() {
         let notice = Some(WaiterNotice::SoldOut { may_return: true });
         assert_eq!(node.notice_at(ABROAD).await, notice);
         let (bucket, credits) = (node.bucket(ABROAD), node.level(ABROAD).credits);
-        let cached = || node.exchange.waiters.verdict(bucket, credits, runtime::now());
+        let cached = || node.exchange.waiters.verdict(bucket, credits, unpaid(), runtime::now());
         assert_eq!(cached(), notice);
         suspend_for_an_hour();
         assert_eq!(cached(), None);
