@@ -7,7 +7,6 @@
 use crate::format::page::PageId;
 use crate::format::page::value::encode_value_page;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
 use crate::{
     Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
@@ -133,14 +132,11 @@ impl Ledger {
         self.roll().into_iter().filter(|entry| entry.name.stock_item().is_some())
     }
 
-    /// Returns whether an item that allows a deficit has `units` only if some of its holds end.
+    /// Returns the units that an item has promised beyond its stock on this shard.
     #[doc(hidden)]
-    pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
-        if !self.live_item(item).is_some_and(StoredItem::sells_from_one_bucket) {
-            return false;
-        }
-        let Some(bucket) = self.buckets.get(&first_bucket(item)) else { return false };
-        bucket.hall.is_none() && bucket.sellable(self.now().0) < units && units <= bucket.unsold()
+    pub fn deficit_of(&self, item: ItemRef) -> u64 {
+        let Some(bucket) = self.buckets.get(&first_bucket(item)) else { return 0 };
+        bucket.stock.excess().saturating_sub(bucket.free(self.now().0))
     }
 
     /// Returns the items that have promised units beyond their stock, with those units.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Found, ItemName, ItemRef, Ledger, Level,
-    NoteWriteOffs, PairLevel, Precheck, Query, RegionOrdinal, SendStock, SettleStock, ShardId,
+    NoteWriteOffs, PairLevel, Precheck, Query, SendStock, SettleStock, ShardId,
 };
 
 use super::ItemWarning;
@@ -145,30 +145,37 @@ fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
     }
 }
 
-/// Moves free units from the item's other buckets until bucket `to` has `units`, or none has more.
-/// Returns the units that it still lacks.
-pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, to: BucketId, units: u64) -> u64 {
-    let free_at = |buckets: &[LocatedBucket]| {
-        buckets.iter().find(|it| it.level.bucket == to).map_or(units, |it| it.level.free)
-    };
-    let buckets = buckets_of(ledgers, item);
-    let mut missing = units.saturating_sub(free_at(&buckets));
-    for donor in buckets.iter().filter(|it| it.level.bucket != to && it.level.free > 0) {
-        if missing > 0 {
-            transfer(ledgers, item, (donor.level.bucket, to), missing);
-            missing = units.saturating_sub(free_at(&buckets_of(ledgers, item)));
+/// Moves free units until each bucket has those that it `needs`, or no other one can give more.
+pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, needs: &BTreeMap<BucketId, u64>) {
+    for (&to, &units) in needs {
+        let mut donors = levels_of(ledgers, item);
+        let Some(at) = donors.iter().position(|level| level.bucket == to) else { continue };
+        let own = donors.remove(at);
+        // Only this region can use the units that its floor keeps, so they go first.
+        donors.sort_by_key(|donor| donor.region != own.region);
+        let mut missing = lack_at(ledgers, item, to, units);
+        for donor in donors {
+            let unneeded =
+                donor.free.saturating_sub(needs.get(&donor.bucket).copied().unwrap_or(0));
+            if missing > 0 && unneeded > 0 {
+                transfer(ledgers, item, (donor.bucket, to), missing.min(unneeded));
+                missing = lack_at(ledgers, item, to, units);
+            }
         }
     }
-    missing
 }
 
-/// Returns the free and held units of an item that could reach a region. Others keep their floors.
-pub(super) fn reachable(ledgers: &[Ledger], item: ItemRef, region: RegionOrdinal) -> u64 {
-    let units = |LocatedBucket { level, .. }: &LocatedBucket| {
-        let floor = if level.region == region { 0 } else { level.floor };
-        (level.free + level.held).saturating_sub(floor.saturating_sub(level.sold))
-    };
-    buckets_of(ledgers, item).iter().map(units).sum()
+/// Returns the units that a bucket must receive before it has `units` free ones.
+fn lack_at(ledgers: &[Ledger], item: ItemRef, bucket: BucketId, units: u64) -> u64 {
+    let buckets = buckets_of(ledgers, item);
+    let Some(own) = buckets.iter().find(|located| located.level.bucket == bucket) else { return 0 };
+    let deficit = ledgers[usize::from(own.shard.0)].deficit_of(item);
+    units.saturating_add(deficit).saturating_sub(own.level.free)
+}
+
+/// Returns the levels of an item's buckets on all shards.
+pub(super) fn levels_of(ledgers: &[Ledger], item: ItemRef) -> Vec<Level> {
+    buckets_of(ledgers, item).into_iter().map(|located| located.level).collect()
 }
 
 /// Sends up to `units`, as far as the donor may give them, and settles all stock in transit from

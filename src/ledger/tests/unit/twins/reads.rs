@@ -267,7 +267,7 @@ impl Twins {
         self.compare_query(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
         self.agree(item, |it| (it.item_by_number(item.home, item.item), it.copy_pause(item)));
         self.agree(item, |it| it.distribution_of(item));
-        self.agree(item, |it| (it.is_deleted(item), it.needs_held_units(item, 2)));
+        self.agree(item, |it| (it.is_deleted(item), it.deficit_of(item)));
         self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
         let stored = self.running.items.get(&item).expect("a listed item");
         let name = stored.record.name.borrowed();

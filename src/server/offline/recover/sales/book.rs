@@ -14,6 +14,7 @@ use holdfast_ledger::{Command, HoldId, HoldState, HoldView, Homes, Ledger, Place
 use super::decide;
 use super::history::recall_for;
 use super::placing::SalePlacer;
+use super::room::NoRoom;
 
 impl SalePlacer<'_> {
     /// Sells rows as one order, or nothing. Returns the ids of each row's lines.
@@ -28,10 +29,7 @@ impl SalePlacer<'_> {
         let home = homes.of(order.cart.name.borrowed());
         let open = Command::SetOrderBook(SetOrderBook::open(&order.cart.name.tenant));
         decide(self.ledgers, home, open)?;
-        for need in needs_of(self.ledgers, &order) {
-            let of_line = |why| format!("its order's {:?} does not fit: {why}", need.name.item);
-            self.make_room(&need, &need.probe()).map_err(of_line)?;
-        }
+        self.make_room_for_lines(&order)?;
         let sold = if order.sole_command_for().is_some() {
             let hold = self.place_new(home, order.whole())?;
             decide(self.ledgers, home, Command::Confirm(hold.paid_confirm()))?;
@@ -42,6 +40,19 @@ impl SalePlacer<'_> {
         let lines = members_of(Offline(self.ledgers), &sold).into_iter().skip(1);
         let mut ids = lines.filter_map(|line| Some(line.hold?.id));
         Ok(rows.iter().map(|sale| ids.by_ref().take(sale.lines().len()).collect()).collect())
+    }
+
+    fn make_room_for_lines(&mut self, order: &CartOrder) -> Result<(), String> {
+        let of_line = |item: &str, why| format!("its order's {item:?} does not fit: {why}");
+        let mut claims = Vec::new();
+        for need in needs_of(self.ledgers, order) {
+            let claim = self.claim(&need, need.probe());
+            let mut claim = claim.map_err(|why| of_line(&need.name.item, why))?;
+            claim.credited = order.cart.options.predecessor();
+            claims.push(claim);
+        }
+        self.make_room(&claims)
+            .map_err(|NoRoom { claim, why }| of_line(&claims[claim].name.item, why))
     }
 }
 
@@ -70,7 +81,12 @@ fn needs_of(ledgers: &[Ledger], order: &CartOrder) -> Vec<Place> {
         }
         need
     };
-    order.lines.iter().map(need).filter(|need| need.quantity > 0).collect()
+    // The first line of an item and region stands for all of them, unless they name seats.
+    let mut counted = BTreeSet::new();
+    let lines = order.lines.iter().filter(|line| {
+        line.options.named_seats().is_some() || counted.insert((&line.name, &line.region))
+    });
+    lines.map(need).filter(|need| need.quantity > 0).collect()
 }
 
 /// Returns the holds from which an edit or an exchange gets units, with those units.

@@ -5,6 +5,7 @@ use holdfast_ledger::shop::paid::{Shards, add_parts};
 use holdfast_ledger::{Answer, Command, HoldId, HoldView, Place, Refusal, ShardId, UnixMs};
 
 use super::placing::SalePlacer;
+use super::room::NoRoom;
 use super::{decide, describe_refusal};
 use crate::offline::recover::pause::apply_command;
 
@@ -18,12 +19,16 @@ impl SalePlacer<'_> {
         if let Command::Place(place) = &mut probe {
             place.key.clone_from(&order.cart.key);
         }
-        let own = self.make_room(&order.cart, &probe)?;
+        let of_part = |item: &str, why| format!("its part {item:?} does not fit: {why}");
+        let mut claims = vec![self.claim(&order.cart, probe)?];
         for part in &order.lines {
-            let of_part = |why| format!("its part {:?} does not fit: {why}", part.name.item);
-            self.make_room(part, &part.probe()).map_err(of_part)?;
+            let claim = self.claim(part, part.probe());
+            claims.push(claim.map_err(|why| of_part(&part.name.item, why))?);
         }
-        self.sell_cart(own, &order).map(|cart| cart.id)
+        if let Err(NoRoom { claim, why }) = self.make_room(&claims) {
+            return Err(if claim == 0 { why } else { of_part(&claims[claim].name.item, why) });
+        }
+        self.sell_cart(claims[0].shard, &order).map(|cart| cart.id)
     }
 
     /// Places and confirms a cart on the shard `own`. Its lines must have room.

@@ -11,8 +11,11 @@ mod bundles;
 mod history;
 mod placing;
 mod report;
+mod room;
 mod shipments;
 mod spellings;
+mod supply;
+mod unpaid;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,7 +166,9 @@ impl SalesWork<'_> {
     /// Tries each placement once. Keeps those that do not fit, and returns their reasons.
     fn place_each(&mut self, placer: &mut SalePlacer<'_>) -> Vec<String> {
         let mut reasons = Vec::new();
+        self.placements.iter().flatten().for_each(|lost| placer.announce(lost));
         for sales in std::mem::take(&mut self.placements) {
+            sales.iter().for_each(|lost| placer.begin(lost));
             let unshipped = |it: &HoldView| {
                 it.unshipped().min(*self.unshipped.get(&it.id).unwrap_or(&u64::MAX))
             };

@@ -9,6 +9,7 @@ mod offers;
 mod orders;
 mod paid;
 mod paid_law;
+mod room;
 mod sales;
 #[cfg(not(feature = "sim"))]
 mod verdicts;

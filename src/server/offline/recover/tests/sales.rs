@@ -58,7 +58,7 @@ impl Shop {
         shop
     }
 
-    fn plain(total: u64) -> Shop {
+    pub(super) fn plain(total: u64) -> Shop {
         Shop::new(total, &Definition::default(), 0)
     }
 
@@ -161,7 +161,7 @@ impl Shop {
     }
 
     /// Describes an item's holds in one state, as in `ann 2, bob 1`.
-    fn show(&self, number: u16, state: HoldState) -> String {
+    pub(super) fn show(&self, number: u16, state: HoldState) -> String {
         let show = |hold: HoldView| {
             let units = if state == HoldState::Sold { hold.sold } else { hold.quantity };
             let seats = hold.facts.and_then(|facts| facts.units).map(|units| units.join(" "));
@@ -373,7 +373,7 @@ fn no_hold_gives_way_for_units_that_another_regions_floor_keeps() {
     let in_europe = |buyer, units| Place { region: Some("eu".into()), ..place(4, buyer, units) };
     let id = shop.hold(&in_europe("x", 1));
     // All stock begins in the first bucket.
-    gather(&mut shop.0, ItemRef { home: id.home, item: id.item }, BucketId(1), 5);
+    gather(&mut shop.0, ItemRef { home: id.home, item: id.item }, &[(BucketId(1), 5)].into());
     let found = shop.recover(&[in_europe("ann", 2)]);
     assert_eq!((counts(&found), found.sales.released.len()), (([0, 0, 0], vec![0]), 0));
 }
@@ -423,7 +423,7 @@ fn upgrade_that_only_another_shard_remembers_is_repeated() {
 }
 
 /// Returns a shop whose item 0 includes two of each part's four units. Ann holds one bundle.
-fn shop_with_bundle(parts: &[u16]) -> Shop {
+pub(super) fn shop_with_bundle(parts: &[u16]) -> Shop {
     let mut shop = Shop::plain(4);
     let includes =
         Vec::from_iter(parts.iter().map(|it| BundlePart { item: item(*it).item, quantity: 2 }));

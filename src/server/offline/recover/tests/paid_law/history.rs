@@ -294,8 +294,8 @@ fn spread(ledgers: &mut [Ledger], home: ShardId, mut define: Define) {
         let Some(Answer::Copy(state)) = answer else { panic!("{answer:?}") };
         apply_command(ledgers, home, Command::CopyAnswered(CopyAnswered { item, shard, state }));
     }
-    gather(ledgers, item, BucketId(1), 2 * third);
-    gather(ledgers, item, BucketId(2), third);
+    gather(ledgers, item, &[(BucketId(1), 2 * third)].into());
+    gather(ledgers, item, &[(BucketId(2), third)].into());
 }
 
 /// The calls of one order, as a node would drive them.
