@@ -9,6 +9,7 @@ use crate::profile::{Minimums, Profile};
 use crate::verdict::Minimum;
 use crate::workload::Workload;
 use crate::workload::orders::features::{OrderFeature, OrderSupport};
+use crate::workload::spread::POOL_VERSION;
 
 /// The failed attempts that show a tool to be unusable. A single one may be bad timing.
 const FAILED_ATTEMPTS: u64 = 2;
@@ -108,7 +109,13 @@ impl Coverage {
                 report.collapses,
             )
         });
-        due.map(minimum).chain(collapses).collect()
+        let has_local_regions =
+            self.workloads.contains(&Workload::Regions) && self.orders.schema >= POOL_VERSION;
+        let refusals = has_local_regions.then(|| {
+            let got = report.properties[&Property::LocalRefusalIsTrue].checked;
+            Minimum::at_least("refusals in local regions", wanted.spread_checks, got)
+        });
+        due.map(minimum).chain(collapses).chain(refusals).collect()
     }
 
     /// Returns a minimum for each feature of orders that the cluster has.

@@ -10,7 +10,7 @@ use crate::profile::{Pace, Profile};
 use crate::worker::Worker;
 use crate::workload::old_orders::OldOrders;
 use crate::workload::orders::features::OrderSupport;
-use crate::workload::{Workload, fit_buckets, orders};
+use crate::workload::{Workload, fit_buckets, orders, spread};
 
 /// How many holds a group shares among its clients.
 const SHARED_HOLDS_MAX: usize = 64;
@@ -90,7 +90,8 @@ impl ClientGroup {
             state.item = None;
             state.generation += 1;
             let name = format!("{}-{}-{}", self.workload.name(), self.number, state.generation);
-            self.workload.definition(name, state.generation)
+            let item = self.workload.definition(name, state.generation);
+            spread::local_at_times(item, state.generation, self.orders.schema)
         };
         let created = self.create(worker, plan).await;
         let mut state = self.state();

@@ -226,6 +226,7 @@ pub(crate) fn minimums(figures: &Figures, report: &Report, wanted: &Minimums) ->
         .filter(|property| report.offers > 0 || !Property::OF_WAITS.contains(property))
         .filter(|property| Property::OF_WORKLOADS.iter().all(|(of, _)| of != property))
         .filter(|property| Property::OF_SPREAD.iter().all(|(of, ..)| of != property))
+        .filter(|property| *property != Property::LocalRefusalIsTrue)
         .filter(|property| !Property::OF_CHANGES.contains(property))
         .filter(|property| !Property::OF_OLD_ORDERS.contains(property))
         .filter(|property| report.properties.get(property).is_none_or(|o| o.checked == 0))

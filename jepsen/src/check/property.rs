@@ -102,6 +102,7 @@ properties! {
     TransitIsBounded: "a bucket has at most 5 %, or one request, in transit";
     SoldOutIsTrue: "a spread item's `sold-out` was true at most 100 ms before its request";
     RestCanBeBought: "after the healing, a region can buy every unit that it may sell";
+    LocalRefusalIsTrue: "a local region is refused only units that it cannot buy at that moment";
 }
 
 impl Property {

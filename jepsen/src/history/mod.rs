@@ -297,6 +297,8 @@ value! {
     is_final: bool;
     /// Whether a refusal is stored under its key: the `final` of a problem.
     is_stored: bool;
+    /// The item of the line that has refused an order.
+    refused_item: String;
     /// The `returns` of a change.
     taken_back: Vec<Value>;
     line_count: usize;
@@ -323,6 +325,8 @@ value! {
     buckets: u64;
     regions: serde_json::Value;
     local_regions: bool;
+    /// The schema version that the cluster wrote before it got an item with local regions.
+    schema: u64;
     includes: Vec<Value>;
     delta: i64;
     /// Whether an adjustment raises the floor of its `region`.

@@ -44,6 +44,20 @@ fn each_law_of_spread_items_has_a_minimum() {
 }
 
 #[test]
+fn refusals_in_local_regions_have_a_minimum_from_schema_version_11_on() {
+    let wanted = profile::named("thin").expect("a profile").minimums;
+    let is_met = |history: &History, schema| {
+        let orders = OrderSupport { schema, ..OrderSupport::default() };
+        let coverage =
+            Coverage { workloads: vec![Workload::Regions], orders, ..Coverage::default() };
+        let minimums = coverage.minimums(history, &check::judge(history), &wanted);
+        minimums.iter().find(|it| it.name == "refusals in local regions").map(|it| it.met)
+    };
+    assert_eq!(is_met(&super::local_regions::history(), 11), Some(true));
+    assert_eq!([10, 11].map(|schema| is_met(&regions::history(), schema)), [None, Some(false)]);
+}
+
+#[test]
 fn floors_at_rest_have_no_minimum_beside_an_older_build() {
     let workloads = vec![Workload::ReLayout];
     let coverage = Coverage { workloads, has_older_build: true, ..Coverage::default() };

@@ -6,6 +6,7 @@ mod collapse;
 mod coverage;
 mod detection;
 mod floors;
+mod local_regions;
 mod majority;
 mod mutations;
 mod old_orders;
@@ -56,6 +57,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             restraint::history(),
             regions::history(),
             floors::history(),
+            local_regions::history(),
             collapse::history(),
             old_orders::history(),
             shedding::history(),
@@ -186,6 +188,7 @@ mutation_tests! {
     transfer_above_its_bound_is_found TransitIsBounded;
     false_sold_out_of_a_spread_item_is_found SoldOutIsTrue;
     stranded_unit_is_found RestCanBeBought;
+    false_refusal_in_a_local_region_is_found LocalRefusalIsTrue;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;
     confirm_after_expiry_is_found NoConfirmAfterExpiry;

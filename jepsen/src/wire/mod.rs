@@ -333,6 +333,8 @@ pub(crate) fn interpret(
             // A refused replacement may show its predecessor, which is not the hold of its key.
             value.row = row(&body["hold"]).filter(|row| input.predecessor() != Some(&row.id));
             value.is_stored = body["final"].as_bool().filter(|is_stored| *is_stored);
+            value.refused_item =
+                body["item"].as_str().filter(|_| input.is_order()).map(str::to_owned);
             let error = slug.map_or_else(|| format!("status {status}"), str::to_owned);
             Completion { kind: Kind::Fail, value, commit, error: Some(error) }
         }

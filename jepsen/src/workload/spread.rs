@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::{new_placement, on_hold_request, on_item, place_or_batch, read_request, shared_hold};
+use super::{
+    Workload, new_placement, on_hold_request, on_item, place_or_batch, read_request, shared_hold,
+};
 use crate::group::ClientGroup;
 use crate::history::{Action, HoldState, LayoutRow, Value};
 use crate::worker::{Placed, Worker};
@@ -22,6 +24,8 @@ const LARGE_QUANTITY: u64 = 4;
 const RELEASED_AT_LAST: usize = 3;
 /// The first schema version with protected deliveries.
 const DELIVERY_VERSION: u64 = 10;
+/// The first schema version in which a local region borrows inside the entry that needs the units.
+pub(crate) const POOL_VERSION: u64 = 11;
 
 /// Gives an item two regions with floors.
 pub(super) fn with_regions(plain: Value, eu_buckets: u64) -> Value {
@@ -30,6 +34,15 @@ pub(super) fn with_regions(plain: Value, eu_buckets: u64) -> Value {
         "us": {"quota": 10, "floor": 2, "buckets": 1},
     });
     Value { total: Some(30), regions: Some(regions), ..plain }
+}
+
+/// Makes the regions of one item in five local, beginning with the first. That period shares no
+/// factor with those of the buyers and the deliveries.
+pub(crate) fn local_at_times(item: Value, generation: u64, schema: u64) -> Value {
+    if !Workload::Regions.owns(&item) || schema < POOL_VERSION || generation % 5 != 1 {
+        return item;
+    }
+    Value { local_regions: Some(true), schema: Some(schema), ..with_regions(item, 1) }
 }
 
 pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value, regions: &[&str]) {

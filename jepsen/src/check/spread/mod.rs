@@ -2,9 +2,10 @@
 //!
 //! The checks use only real time, because an item's buckets lie in several logs. They cover the
 //! spread workloads, whose totals change only by protected deliveries, whose holds never expire,
-//! and whose transfers are all automatic.
+//! and whose transfers are all automatic. Only `local.rs` also covers orders.
 
 mod buyers;
+mod local;
 mod regions;
 mod sell_out;
 
@@ -48,6 +49,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         sell_out::verdicts(&item, report.of(Property::SoldOutIsTrue));
         sell_out::rest(&item, &indexed.starvation, report.of(Property::RestCanBeBought));
     }
+    local::check(indexed, report.of(Property::LocalRefusalIsTrue));
 }
 
 impl<'a> SpreadItem<'a> {

@@ -1,7 +1,7 @@
 //! A `sold-out` is true, and no unit stays out of its buyers' reach.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use super::{SpreadItem, region_of};
 use crate::check::Outcome;
@@ -10,43 +10,53 @@ use crate::starvation::Starvation;
 use crate::workload::spread::{REST_TIMEOUT, SOLD_OUT_AGE};
 
 /// Units that a key may have had during some time.
-struct Claim<'a> {
-    region: &'a str,
-    units: u64,
-    during: RangeInclusive<u64>,
+pub(super) struct Claim<'a> {
+    pub(super) region: &'a str,
+    pub(super) units: u64,
+    pub(super) during: RangeInclusive<u64>,
 }
 
 /// Demands for each `sold-out` a moment, within its age, at which the region may have had no unit
-/// left to sell. Claims only grow where one begins, so those moments suffice.
+/// left to sell.
 pub(super) fn verdicts(item: &SpreadItem<'_>, outcome: &mut Outcome) {
     let claims = claims(item);
-    let plans = item.calls(Action::Relayout).map(Op::input).chain([item.definition]);
-    let planned = plans.filter_map(|it| it.regions.as_ref()?.as_object()).flat_map(|it| it.keys());
-    let regions: BTreeSet<&str> =
-        planned.map(String::as_str).chain(claims.iter().map(|it| it.region)).collect();
     for op in item.calls(Action::Place).filter(|op| op.refusal() == Some("sold-out")) {
-        let (from, to) = (op.invoke.time.saturating_sub(millis(SOLD_OUT_AGE) * MS), op.ended());
-        let floor_of = |region: &str| {
-            let floor = item.terms(region, from, to).iter().map(|it| it.floor).max();
-            floor.filter(|_| region != region_of(op)).unwrap_or(0)
-        };
-        let floors: Vec<_> = regions.iter().map(|region| (*region, floor_of(region))).collect();
-        let gone_from = |(region, floor): (&str, u64), moment: u64| {
-            let own = claims.iter().filter(|it| it.region == region && it.during.contains(&moment));
-            out_of_reach(item, region, own.map(|it| it.units).sum(), floor)
-        };
-        let starts =
-            claims.iter().map(|it| *it.during.start()).filter(|it| (from..to).contains(it));
-        let gone = |moment| floors.iter().map(|region| gone_from(*region, moment)).sum();
-        let left =
-            item.total_at_least(from).saturating_sub(starts.map(gone).fold(gone(from), u64::max));
+        let from = op.invoke.time.saturating_sub(millis(SOLD_OUT_AGE) * MS);
+        let left = units_left(item, &claims, region_of(op), from..op.ended());
         outcome.expect(left == 0, || format!("{left} units were for sale: {}", op.show()));
     }
 }
 
+/// Returns the units that a region could certainly buy at every moment of some time. Claims only
+/// grow where one begins, so those moments suffice.
+pub(super) fn units_left(
+    item: &SpreadItem<'_>,
+    claims: &[Claim<'_>],
+    own_region: &str,
+    during: Range<u64>,
+) -> u64 {
+    let plans = item.calls(Action::Relayout).map(Op::input).chain([item.definition]);
+    let planned = plans.filter_map(|it| it.regions.as_ref()?.as_object()).flat_map(|it| it.keys());
+    let regions: BTreeSet<&str> =
+        planned.map(String::as_str).chain(claims.iter().map(|it| it.region)).collect();
+    let Range { start: from, end: to } = during;
+    let floor_of = |region: &str| {
+        let floor = item.terms(region, from, to).iter().map(|it| it.floor).max();
+        floor.filter(|_| region != own_region).unwrap_or(0)
+    };
+    let floors: Vec<_> = regions.iter().map(|region| (*region, floor_of(region))).collect();
+    let gone_from = |(region, floor): (&str, u64), moment: u64| {
+        let own = claims.iter().filter(|it| it.region == region && it.during.contains(&moment));
+        out_of_reach(item, region, own.map(|it| it.units).sum(), floor)
+    };
+    let starts = claims.iter().map(|it| *it.during.start()).filter(|it| during.contains(it));
+    let gone = |moment| floors.iter().map(|region| gone_from(*region, moment)).sum();
+    item.total_at_least(from).saturating_sub(starts.map(gone).fold(gone(from), u64::max))
+}
+
 /// Returns a claim for each key that has a hold or may have one. It lasts from the first attempt
 /// until a release is acknowledged.
-fn claims<'a>(item: &SpreadItem<'a>) -> Vec<Claim<'a>> {
+pub(super) fn claims<'a>(item: &SpreadItem<'a>) -> Vec<Claim<'a>> {
     let key_of = |row: &'a HoldRow| row.reference.as_deref();
     let mut keys = BTreeMap::new();
     for op in item.calls(Action::Place).filter(|op| op.kind() != Kind::Fail) {

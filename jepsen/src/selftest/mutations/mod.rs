@@ -115,6 +115,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::SoldOutIsTrue => OF_VERDICTS.concat(),
         Property::FloorIsFilled => floors::FILL_MUTATIONS.to_vec(),
         Property::RestCanBeBought => [regions::REST_MUTATIONS, collapse::REST_MUTATIONS].concat(),
+        Property::LocalRefusalIsTrue => super::local_regions::REFUSAL_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]

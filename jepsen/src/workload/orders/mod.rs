@@ -100,7 +100,8 @@ fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
             "eu": {"quota": total? - 3, "floor": 2},
             "us": {"quota": 3, "floor": 1},
         }));
-        return Some(Value { item, total, regions, local_regions: Some(true), ..first.clone() });
+        let (local_regions, schema) = (Some(true), Some(group.orders.schema));
+        return Some(Value { item, total, regions, local_regions, schema, ..first.clone() });
     }
     let is_sold = group.orders.has(feature);
     is_sold.then(|| Value { item, total, buckets: Some(group.shards), ..first.clone() })
