@@ -31,9 +31,11 @@ WAREHOUSES = ["tea/berlin", "tea/lyon"]
 TOTALS = {"mug": 14, "cap": 8, "kit": 9, "tea/berlin": 2, "tea/lyon": 9}
 SPREAD = {"shoe": {}, "boot": {"limit_per_buyer": 6}}
 LAMP = {"total": 40, "waiting": {}, "limit_per_buyer": 40, "buyer_required": True}
-ITEMS = [*TOTALS, *SPREAD, "hall", "print", "lamp"]
+REGIONS = {"eu": {"quota": 2, "floor": 1}, "uk": {"quota": 1}, "us": {"quota": 11, "floor": 3}}
+VASE = {"total": 14, "regions": REGIONS, "local_regions": True}
+ITEMS = [*TOTALS, *SPREAD, "hall", "print", "lamp", "vase"]
 COLUMNS = "tenant item buyer key quantity seats as_order order_reference checkout_paid_at"
-COLUMNS += " checkout_refunded line_included line_change"
+COLUMNS += " checkout_refunded line_included line_change region"
 COLUMNS += " replaces returns returns_item returns_restock"
 RESTORE_FLAGS = "--sales=paid.csv", "--to=new", "--accept-loss", "--yes"
 
@@ -74,6 +76,11 @@ def names_of(order):
     return names
 
 
+def region_of(line):
+    """Returns the member that a request or a row needs for this line's region."""
+    return {"region": line.region} if line.item == "vase" else {}
+
+
 class Twin:
     def __init__(self, site, token, seed, done):
         self.site, self.tenant, self.done = site, f"t{seed}", done
@@ -82,13 +89,14 @@ class Twin:
         self.staff = Client(site.url, tenant=self.tenant, token=operator)
         connect = partial(Client, site.url, tenant=self.tenant, token=token)
         self.rig = Rig(connect, site.folder / self.tenant, seed, done)
-        self.goods = ["mug", "mug", "cap", "kit", "hall", "hall", "from"]
+        self.goods = ["mug", "mug", "cap", "kit", "hall", "hall", "from", "vase", "vase"]
         self.change_prices()
         # The rows of the export, and the calls that an operator would repeat.
         self.rows, self.journal, self.numbers = [], [], []
         # The hold that keeps every lamp from the waiting list.
         self.rival = None
         self.staff.put_item("lamp", LAMP)
+        self.staff.put_item("vase", VASE)
         for item, total in (TOTALS | {"hall": 0}).items():
             self.staff.put_item(item, {"total": total})
         self.staff.put_section("hall", {"section": "s", "rows": [{"numbers": [1, 4]}]})
@@ -101,6 +109,8 @@ class Twin:
     def lines(self, most):
         def line(item):
             choice = {"from": WAREHOUSES} if item == "from" else {"item": item}
+            if item == "vase":
+                choice["region"] = self.dice.choice(list(REGIONS))
             return choice | {"quantity": self.dice.randint(1, 2)}
 
         return [line(it) for it in self.dice.choices(self.goods, k=self.dice.randint(1, most))]
@@ -127,7 +137,7 @@ class Twin:
         for it in lines:
             facts = {"seats": " ".join(it.units or []), "checkout_refunded": refunded}
             facts |= {"line_included": "yes" if it.included else "no", "line_change": it.change}
-            self.row(key, it.item, order.buyer, it.quantity, **facts, **more)
+            self.row(key, it.item, order.buyer, it.quantity, **facts, **region_of(it), **more)
 
     def note_purchase(self, key, refunded):
         terms = purchases.load(self.rig.shop, key).terms
@@ -210,7 +220,9 @@ class Twin:
         added = self.staff.get_hold(order.id).lines[order.line_count :]
         self.note(order, added)
         got = [
-            {"item": it.item} | ({"units": it.units} if it.units else {"quantity": it.quantity})
+            {"item": it.item}
+            | ({"units": it.units} if it.units else {"quantity": it.quantity})
+            | region_of(it)
             for it in added
             if not it.included
         ]
@@ -332,7 +344,7 @@ class Twin:
             found[order.reference, "refunds"] = self.rig.provider.paid_out_cents(order.reference)
             for it in order.lines:
                 name = order.reference, *names_of(order)[it.id]
-                found[name] = it.sold, it.shipped, it.billable, it.units
+                found[name] = it.sold, it.shipped, it.billable, it.units, region_of(it)
         return found
 
 

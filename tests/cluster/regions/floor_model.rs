@@ -1,7 +1,8 @@
 //! Judges the floors of a real cluster by a model that knows only regions (law 15).
 //!
 //! After each stretch of random trade, every region in turn buys all that it can, and gives it
-//! back. `FLOOR_SEEDS` sets the number of histories for each layout.
+//! back. Spread regions first get time for their transfers. Local regions are judged after every
+//! step, by their first answer. `FLOOR_SEEDS` sets the number of histories for each layout.
 
 use holdfast::api::ItemLayout;
 use rand::rngs::StdRng;
@@ -43,6 +44,10 @@ impl FloorModel {
         self.total - self.regions.iter().map(|region| region.taken).sum::<u64>()
     }
 
+    fn floors(&self) -> u64 {
+        self.regions.iter().map(|region| region.floor).sum()
+    }
+
     /// Returns the free units that a region is sure of: its claim, less all that floors lack.
     fn own_units(&self, at: usize) -> u64 {
         let claims: u64 = self.regions.iter().map(|region| region.claim()).sum();
@@ -74,6 +79,7 @@ struct Trade {
 
 struct FloorRun<'a> {
     shop: Clerk<'a>,
+    is_local: bool,
     model: FloorModel,
     trades: Vec<Trade>,
     random: StdRng,
@@ -91,6 +97,8 @@ impl FloorRun<'_> {
         let (region, units) = (self.random.random_range(0..3), self.random.random_range(1..=9));
         let answer = self.take(region, units).await;
         if answer.status == 409 {
+            let is_needless = self.is_local && units <= self.model.can_buy(region).0;
+            assert!(!is_needless, "{} in {:?}: {}", REGIONS[region], self.model, answer.text);
             return;
         }
         let (hold, is_sold) = (says(answer, "20"), self.random.random_bool(0.7));
@@ -113,15 +121,24 @@ impl FloorRun<'_> {
         } else {
             self.shop.does(&hold, "return", json!({"restock": false})).await;
             self.model.total -= units;
-            self.shop.audit_shows("cam", "/total", self.model.total).await;
-            // The manual only says that the floors fall to fit.
-            let item = self.shop.read("/v1/items/cam").await;
-            for (name, region) in REGIONS.into_iter().zip(&mut self.model.regions) {
-                let floor = item["regions"][name]["floor"].as_u64().unwrap_or(0);
-                assert!(floor <= region.floor, "{item}");
-                region.floor = floor;
-            }
+            self.follow_write_off().await;
         }
+    }
+
+    /// The floors fall only as far as the total forces them. The manual does not say which.
+    async fn follow_write_off(&mut self) {
+        if !self.is_local {
+            self.shop.audit_shows("cam", "/total", self.model.total).await;
+        }
+        let item = self.shop.read("/v1/items/cam").await;
+        assert_eq!(item["total"], self.model.total, "{item}");
+        let floors = self.model.floors().min(self.model.total);
+        for (name, region) in REGIONS.into_iter().zip(&mut self.model.regions) {
+            let floor = item["regions"][name]["floor"].as_u64().unwrap_or(0);
+            assert!(floor <= region.floor, "{item}");
+            region.floor = floor;
+        }
+        assert_eq!(self.model.floors(), floors, "{item}");
     }
 
     async fn deliver(&mut self) {
@@ -132,8 +149,7 @@ impl FloorRun<'_> {
         let key = format!("d{}", self.random.random::<u64>());
         let answer = self.shop.send("POST /v1/items/cam/adjustments", &key, body).await;
         let RegionModel { floor, taken } = self.model.regions[at];
-        let floors: u64 = self.model.regions.iter().map(|region| region.floor).sum();
-        if protect && floors + taken.saturating_sub(floor) > self.model.total {
+        if protect && self.model.floors() + taken.saturating_sub(floor) > self.model.total {
             says(answer, "422");
             return;
         }
@@ -191,7 +207,26 @@ impl FloorRun<'_> {
         .await;
     }
 
-    async fn check_region(&mut self, region: usize) {
+    async fn check_local_region(&mut self, region: usize) {
+        let (least, most) = self.model.can_buy(region);
+        let greedy = self.take(region, most + 1).await;
+        let state = format!("{} in {:?}: {}", REGIONS[region], self.model, greedy.text);
+        match greedy.slug() {
+            "sold-out" => assert_eq!(least, 0, "{state}"),
+            "insufficient-stock" => {
+                let available = greedy.body["available"].as_u64().expect("a number");
+                assert!((least.max(1)..=most).contains(&available), "{state}");
+            }
+            _ => panic!("{state}"),
+        }
+        if least > 0 {
+            let answer = self.take(region, least).await;
+            assert_eq!(answer.status, 201, "{state}, then {}", answer.text);
+            self.shop.does(&answer.body, "release", json!({})).await;
+        }
+    }
+
+    async fn check_spread_region(&mut self, region: usize) {
         let (least, most) = self.model.can_buy(region);
         wait_for("the region gets no further unit", SOON, async || {
             self.await_rest().await;
@@ -238,13 +273,16 @@ async fn trade(shop: Clerk<'_>, seed: u64, is_local: bool, buckets_in_eu: u64) {
     shop.define("cam", rules).await;
     let regions = [RegionModel { floor: 10, taken: 0 }; 3];
     let model = FloorModel { total: 60, regions, has_slack: buckets_in_eu > 1 };
-    let mut run = FloorRun { shop, model, trades: Vec::new(), random: StdRng::seed_from_u64(seed) };
-    for _ in 0..ROUNDS {
-        for _ in 0..STEPS_PER_ROUND {
-            run.step().await;
-        }
+    let random = StdRng::seed_from_u64(seed);
+    let mut run = FloorRun { shop, is_local, model, trades: Vec::new(), random };
+    for step in 1..=ROUNDS * STEPS_PER_ROUND {
+        run.step().await;
         for region in 0..3 {
-            run.check_region(region).await;
+            if is_local {
+                run.check_local_region(region).await;
+            } else if step % STEPS_PER_ROUND == 0 {
+                run.check_spread_region(region).await;
+            }
         }
     }
 }

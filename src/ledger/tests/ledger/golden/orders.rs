@@ -7,6 +7,7 @@
 //! ```text
 //! book shop                                   opens the tenant's orders
 //! order shop lines=x*2,y|z key=k as=O         takes z if y is short; the options of `place` apply
+//! order shop lines=x*2@eu,x@us key=k          lines with their regions
 //! change O key=k back=x*1 lines=y final       takes units back from a paid order, and adds lines
 //! change O … write_off after_shipment         of the units that come back
 //! refund shop key=k buyer=ann                 records a refund
@@ -25,8 +26,12 @@ impl Line<'_> {
     /// Reads a list of goods as lines of `order`.
     fn goods(&self, name: &str, order: &Place) -> Vec<Place> {
         let texts = self.value(name).into_iter().flat_map(|list| list.split(','));
-        let line =
-            |text| Place { buyer: order.buyer.clone(), ..kit::line(&order.name.tenant, text) };
+        let line = |text: &str| {
+            let (goods, region) =
+                text.split_once('@').map_or((text, None), |it| (it.0, Some(it.1)));
+            let (buyer, region) = (order.buyer.clone(), region.map(String::from));
+            Place { buyer, region, ..kit::line(&order.name.tenant, goods) }
+        };
         texts.map(line).collect()
     }
 

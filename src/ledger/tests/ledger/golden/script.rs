@@ -143,6 +143,7 @@ impl World {
             "lines" => return self.show_lines(line),
             "bill" => return self.show_bill(line),
             "to_ship" => return self.show_orders_to_ship(line),
+            "regions" => return self.show_regions(line),
             "image" => return self.name_image(line),
             "hold" | "receipt" | "item" | "items" | "availability" | "audit" | "holds"
             | "sold_out" | "levels" | "duties" | "stock" => {
@@ -436,6 +437,7 @@ impl World {
                 waiting: line.flag("waiting").then(Default::default),
                 includes: line.parts(),
                 ships: line.flag("no_shipping").then_some(false),
+                local_regions: line.flag("local").then_some(true),
                 ..ItemSettings::default()
             },
             ..Definition::default()

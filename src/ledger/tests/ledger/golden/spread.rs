@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! spread shop/x total=10 region.eu=6/2/2 shards.eu=home,away …    quota/floor/buckets
+//! spread shop/x total=10 region.eu=6/2 region.us=4/0 local        needs no shards
 //! layout shop/x region.eu=… if_rev=now|stale shards.us=away2      all regions from now on
 //! image shop/x to=away as=old      what that shard's copy must be now, under a name for later
 //! configure shop/x | configure old the copy of this shard, as home wants it now, or that image
@@ -11,6 +12,7 @@
 //! lower_commit | lower_abort shop/x key=k
 //! delete_begin | delete_abort | delete_commit shop/x
 //! levels shop/x | duties           queries
+//! regions shop/x                   a query: each region's quota/floor
 //! ```
 //!
 //! `number=` selects another incarnation of the item.
@@ -72,13 +74,26 @@ impl World {
         })
     }
 
-    /// Reads `shards.eu=home,away`.
+    /// Answers the query `regions`.
+    pub(super) fn show_regions(&self, line: &Line) -> Result<Vec<String>, String> {
+        let found = self.shards[self.on].ledger.run_query(&Query::Item(line.item()?));
+        let Found::Item(item) = found else { return Err(format!("no item: {found:?}")) };
+        let plans =
+            item.regions.iter().map(|(name, it)| format!("{name}={}/{}", it.quota, it.floor));
+        Ok(vec![Vec::from_iter(plans).join(" ")])
+    }
+
+    /// Reads `shards.eu=home,away`, or `local`.
     fn shards_of(
         &self,
         line: &Line,
         name: &ItemName,
     ) -> Result<BTreeMap<String, Vec<ShardId>>, String> {
         let mut shards = BTreeMap::new();
+        if line.flag("local") {
+            let home = self.shard_called(name, "home")?;
+            shards.extend(self.define(line)?.regions.into_keys().map(|it| (it, vec![home])));
+        }
         for (word, list) in &line.values {
             let Some(region) = word.strip_prefix("shards.") else { continue };
             let list = list.split(',').map(|word| self.shard_called(name, word));

@@ -12,18 +12,21 @@ const SEEDS: u64 = 12;
 const ITEMS: [&str; 2] = ["a", "b"];
 const BUYERS: [&str; 4] = ["ann", "bob", "cy", "di"];
 
-/// Returns the missing units of each unshipped sale, by sorting all of a bucket's records.
-fn shortages_by_sorting(ledger: &Ledger, bucket: &Bucket) -> Vec<(RecordAddress, u64)> {
-    let mut sales = Vec::from_iter(bucket.records().filter(|(_, sale)| sale.awaits_shipment()));
+/// Returns the missing units of each unshipped sale, by sorting all records of a shelf's buckets.
+fn shortages_by_sorting(ledger: &Ledger, buckets: &[&Bucket]) -> Vec<(RecordAddress, u64)> {
+    let records = buckets.iter().flat_map(|bucket| bucket.records());
+    let mut sales = Vec::from_iter(records.filter(|(_, sale)| sale.awaits_shipment()));
     sales.sort_by_key(|(at, sale)| {
         let order = sale.parts.get::<LinePart>().map(|line| line.cart);
         let head = order.and_then(|id| ledger.head_summary_at(id.address()));
         let placed_at = head.map_or(sale.placed_at, |head| head.placed_at);
         (placed_at, order.map(|id| (id.slot, id.sequence)), *at)
     });
-    let real = (bucket.wanted() - bucket.shelf_allowance()).max(0).unsigned_abs();
-    let is_short = real < bucket.stock.sold();
-    let mut left = real.saturating_sub(bucket.shipped());
+    let sum = |units: fn(&Bucket) -> u64| buckets.iter().map(|bucket| units(bucket)).sum::<u64>();
+    let real: i64 = buckets.iter().map(|it| it.wanted() - it.shelf_allowance()).sum();
+    let real = real.max(0).unsigned_abs();
+    let is_short = real < sum(|bucket| bucket.stock.sold());
+    let mut left = real.saturating_sub(sum(Bucket::shipped));
     let mut has_run_out = left == 0;
     let mut shortages = Vec::new();
     for (at, sale) in sales {
@@ -36,12 +39,19 @@ fn shortages_by_sorting(ledger: &Ledger, bucket: &Bucket) -> Vec<(RecordAddress,
     shortages
 }
 
-/// Compares the index with the slow computation, for every sale. Returns the number of buckets
+/// Compares the index with the slow computation, for every sale. Returns the number of shelves
 /// that cover some of their sales, but not all.
 pub(crate) fn check_cover(ledger: &Ledger) -> usize {
     let mut partly_covered = 0;
     for bucket in ledger.buckets.values() {
-        let shortages = shortages_by_sorting(ledger, bucket);
+        let mut shelf = vec![bucket];
+        if bucket.is_pooled {
+            shelf = ledger.buckets_of(bucket.key.item_ref()).collect();
+        }
+        if shelf[0].key != bucket.key {
+            continue;
+        }
+        let shortages = shortages_by_sorting(ledger, &shelf);
         for &(at, missing) in &shortages {
             let Some(sale) = ledger.view_at(at).filter(|sale| sale.units_to_ship() > 0) else {
                 continue;

@@ -9,7 +9,11 @@ mod distant;
 #[cfg(test)]
 mod doors;
 #[cfg(test)]
+mod filing;
+#[cfg(test)]
 mod history;
+#[cfg(test)]
+mod local_regions;
 #[cfg(test)]
 mod model;
 #[cfg(test)]

@@ -180,6 +180,10 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
     let copy = |is: fn(&StoredItem) -> bool| {
         ledger.items.iter().any(|(key, it)| key.home != shard && !it.record.retired && is(it))
     };
+    let local = |is: fn(&Bucket) -> bool| {
+        let items = ledger.items.iter().filter(|(_, it)| it.settings().has_local_regions());
+        items.flat_map(|(key, _)| ledger.buckets_of(key.to_owned())).any(is)
+    };
     vec![
         ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held() > 0)),
         ("sales on a copy", bucket(&|it| it.key.home != shard && it.stock.sold() > 0)),
@@ -202,6 +206,8 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("a draw on a copy", copy(|it| it.draw_rules().is_some())),
         ("a manual transfer from a copy", copy(|it| !it.keys.is_empty())),
         ("an added region", item(|it| it.record.regions.len() > 2)),
+        ("sales in a local region", local(|it| it.key.bucket.0 > 0 && it.stock.sold() > 0)),
+        ("a shelf of local regions", local(Bucket::is_tracked)),
         ("a floor on a copy", bucket(&|it| it.key.home != shard && it.stock.floor() > 0)),
         ("stock in transit from a copy", context.unsettled.iter().any(|it| it.home != shard)),
         ("a copy that is behind", duty(|it| matches!(it, Duty::Configure { .. }))),

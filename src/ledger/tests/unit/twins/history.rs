@@ -23,15 +23,16 @@ pub(super) enum Goods {
     Regions,
     Drawn,
     Window,
+    Local,
 }
 
 impl Goods {
-    pub(super) const ALL: [Goods; 7] = {
+    pub(super) const ALL: [Goods; 8] = {
         use Goods::*;
-        [Plain, Hall, List, Spread, Regions, Drawn, Window]
+        [Plain, Hall, List, Spread, Regions, Drawn, Window, Local]
     };
-    pub(super) const SPREAD: [Goods; 4] =
-        [Goods::Spread, Goods::Regions, Goods::Drawn, Goods::Window];
+    pub(super) const SPREAD: [Goods; 5] =
+        [Goods::Spread, Goods::Regions, Goods::Drawn, Goods::Window, Goods::Local];
 
     pub(super) fn name(self) -> ItemName {
         let tenant = if self == Goods::Plain { "u" } else { "t" };
@@ -177,6 +178,7 @@ impl Market {
             Goods::List => (2, &[]),
             Goods::Spread | Goods::Drawn | Goods::Window => (90, &[("default", 3)]),
             Goods::Regions => (90, &[("eu", 2), ("us", 3)]),
+            Goods::Local => return self.create_with_local_regions(define),
         };
         define.total = Some(total);
         let mut shards = BTreeMap::new();
@@ -212,6 +214,7 @@ impl Market {
             Goods::Plain | Goods::Hall => new.limit_per_buyer = self.chance(2).then_some(8),
             Goods::Spread => settings.sold_retention_ms = Some(self.below(3) * 9_000_000),
             Goods::Regions => new.buyer_required = true,
+            Goods::Local => settings.local_regions = Some(true),
             Goods::Window => {
                 (new.opens_at, new.closes_at) = (soon, Some(UnixMs(self.now + 15_000)))
             }
@@ -251,6 +254,7 @@ impl Market {
                 let filter = UnitFilter { adjacent: true, ..UnitFilter::default() };
                 options.choice = Some(UnitChoice::Best(Box::new(filter)));
             }
+            (Goods::Local, at) => place.region = Some(local_regions::REGIONS[at as usize].into()),
             (Goods::List, _) => options.wait_ms = Some(1_000 + self.below(8_000)),
             _ => {}
         }
@@ -394,6 +398,7 @@ impl Market {
                 false => Command::Retire(Retire { name }),
             },
             (_, Goods::Hall) => return self.set_section(),
+            (2..8, Goods::Local) => return self.operate_local_regions(item),
             (2..6, Goods::Drawn) => Command::from(DrawValue { name, value: "5f0c".into() }),
             (2..6, Goods::Regions) => {
                 let mut regions = item.regions.clone();

@@ -8,6 +8,7 @@
 //! | `twins/history.rs` | random buyers and operators |
 //! | `twins/warehouse.rs` | shipments, counts and write-offs |
 //! | `twins/bundles.rs` | the buyers of a bundle |
+//! | `twins/local_regions.rs` | the operator of an item with local regions |
 //! | `twins/growth.rs` | new limits, and a link to another cluster |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/movements.rs` | the sums of each entry's movements |
@@ -26,6 +27,8 @@ mod growth;
 mod history;
 #[cfg(test)]
 mod leaders;
+#[cfg(test)]
+mod local_regions;
 #[cfg(test)]
 mod movements;
 #[cfg(test)]

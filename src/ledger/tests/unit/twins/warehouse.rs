@@ -39,7 +39,7 @@ impl Market {
     }
 
     fn count(&mut self) {
-        let goods = self.pick(&[Goods::Plain, Goods::List]);
+        let goods = self.pick(&[Goods::Plain, Goods::List, Goods::Local]);
         let Some(item) = self.view(goods) else { return };
         let Some((stock, _)) = self.ledger(item.home_shard()).stock_here(item.name.borrowed())
         else {

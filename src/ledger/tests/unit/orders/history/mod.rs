@@ -4,13 +4,11 @@
 //! without history.
 
 #[cfg(test)]
-mod filing;
-#[cfg(test)]
 mod forgetting;
 #[cfg(test)]
 mod twins;
 
-use self::filing::FilingShop;
+use super::filing::FilingShop;
 use super::*;
 use crate::Refusal::{HoldConfirmed, HoldNotFound, HoldReleased, HoldShipped};
 use crate::shop::history::Sought;

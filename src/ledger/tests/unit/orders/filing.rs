@@ -6,7 +6,7 @@ use super::*;
 use crate::shop::history::{
     FiledHit, FiledHolds, HistoryPoint, IndexRange, RecordPlace, RowStatus, Sought, Volume,
 };
-use crate::tests::kit::RuledBatch;
+use crate::tests::kit::{RuledBatch, set_history};
 
 /// The size of a page of a search.
 const PAGE: usize = 2;
@@ -61,20 +61,24 @@ impl FilingShop {
         FilingShop { plain, follower, restarts: true, last_index: 1, volumes, index, recalls: 0 }
     }
 
-    /// Applies a command without the gate, and indexes the volume that it makes.
     pub(super) fn enter(&mut self, command: Command) -> Answer {
+        self.enter_all(vec![command]).remove(0)
+    }
+
+    /// Applies an entry without the gate, and indexes the volume that it makes.
+    pub(super) fn enter_all(&mut self, commands: Vec<Command>) -> Vec<Answer> {
         if self.restarts {
             self.follower = reloaded(&mut self.follower);
-            assert_eq!(derived(&self.follower), derived(&self.ledger), "before {command:?}");
+            assert_eq!(derived(&self.follower), derived(&self.ledger), "before {commands:?}");
         }
         self.last_index += 1;
-        let entry = RuledBatch::new(self.version, self.now, vec![command]).sweeping(99);
+        let entry = RuledBatch::new(self.version, self.now, commands).sweeping(99);
         let index = LogIndex(self.last_index);
         let [theirs, ours] = [&mut self.follower, &mut self.plain.ledger].map(|ledger| {
-            let answer = entry.batch.expand(ledger.apply_entry(index, &entry)).remove(0);
+            let answers = entry.batch.expand(ledger.apply_entry(index, &entry));
             let volume = ledger.history().unsaved().next().cloned();
             ledger.drop_saved_volumes(volume.as_ref().map(Volume::name).as_slice());
-            (answer, volume, ledger.digest())
+            (answers, volume, ledger.digest())
         });
         assert_eq!(theirs, ours, "{:?}", entry.batch);
         assert_eq!(self.ledger.figures().invariant_broken, 0, "{:?}", entry.batch);
@@ -87,14 +91,18 @@ impl FilingShop {
 
     /// Recalls the rows that a command names, and applies it.
     pub(super) fn send(&mut self, command: Command) -> Answer {
+        self.recall_for(&command);
+        self.enter(command)
+    }
+
+    pub(super) fn recall_for(&mut self, command: &Command) {
         let named = |shop: &FilingShop| {
-            let absent = shop.ledger.history().use_by_command(&command).absent;
+            let absent = shop.ledger.history().use_by_command(command).absent;
             absent.into_iter().find_map(|sought| shop.filed(sought))
         };
         while let Some(hit) = named(self) {
             self.recall(&hit);
         }
-        self.enter(command)
     }
 
     /// Recalls a row, which must move no unit and make no event.
