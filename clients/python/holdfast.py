@@ -397,9 +397,14 @@ class _WithDelta(_WithItem):
 
 
 class Delta(_WithDelta, total=False):
-    """One change of `Client.adjust_together`. For a removal, `only_free` defaults to true."""
+    """One change of `Client.adjust_together`. For a removal, `only_free` defaults to true.
+
+    Added units may have a `region`. With `protect`, its floor rises over them.
+    """
 
     only_free: bool
+    region: str
+    protect: bool
 
 
 class _WithQuota(TypedDict):
@@ -1400,11 +1405,13 @@ def _purchase(purchase: object, key: str) -> _Placement:
 
 def _delta(name: str, change: object) -> Json:
     given = _dict(name, change)
-    for member in given.keys() - {"item", "delta", "only_free"}:
-        raise TypeError(_wrong(f"a member of {name}", "item, delta or only_free", member))
+    for member in given.keys() - {"item", "delta", "only_free", "region", "protect"}:
+        rule = "item, delta, only_free, region or protect"
+        raise TypeError(_wrong(f"a member of {name}", rule, member))
     _segment(f"{name}.item", given.get("item"))
     delta = _integer(f"{name}.delta", given.pop("delta", None))
-    return _members(f"{name}.", **given) | {"delta": delta}
+    flags = _flags(f"{name}.", protect=given.pop("protect", False))
+    return _members(f"{name}.", **given) | {"delta": delta} | flags
 
 
 def _sold_units(name: str, value: object, owners: Sequence[str] = ("hold",)) -> Json:

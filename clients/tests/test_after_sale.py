@@ -188,6 +188,21 @@ def test_delivery_to_a_local_region_is_protected(nodes, language):
 
 
 @each_implementation
+def test_note_delivers_one_item_to_two_regions(shop_node, language):
+    shop = Shop(shop_node, 5)
+    rules = {"total": 4, "regions": {"eu": {"quota": 2}, "us": {"quota": 2}}, "local_regions": True}
+    run(shop, language, call("put_item", "cam", rules))
+    changes = [
+        {"item": "cam", "delta": 3, "region": "us", "protect": True},
+        {"item": "cam", "delta": 1, "region": "eu", "protect": False},
+    ]
+    note = call("adjust_together", changes, key="van", reason="van")
+    assert run(shop, language, note)["outcome"] == "adjusted"
+    regions = shop.client.request("GET", "/v1/items/cam?consistency=leader")["regions"]
+    assert [(regions[it]["quota"], regions[it]["floor"]) for it in ("eu", "us")] == [(3, 0), (5, 3)]
+
+
+@each_implementation
 def test_long_list_of_changes_is_split_and_keeps_its_order(nodes, language):
     shop = Shop(nodes, 0)
     changes = [delta("x" if n % 250 == 0 else "none", 1, f"k{n}") for n in range(501)]

@@ -147,6 +147,10 @@ export interface Delta {
   item: string;
   delta: number;
   only_free?: boolean;
+  /** The region whose quota rises with the total. */
+  region?: string;
+  /** Raises the floor of `region` over the added units. */
+  protect?: boolean;
 }
 
 /** All totals were changed. `items` are in the order of the changes. */
@@ -1252,10 +1256,11 @@ function voidOf(placement: Placement): Call {
 }
 
 function jointDelta(name: string, value: unknown): Json {
-  const given = rejectUnknown(name, value, ["item", "delta", "only_free"]);
+  const given = rejectUnknown(name, value, ["item", "delta", "only_free", "region", "protect"]);
   const item = checkId(`${name}.item`, given.item);
   const delta = checkInteger(`${name}.delta`, given.delta);
-  return { item, delta, ...members(given, ["only_free"], `${name}.`) };
+  const flags = changedFlags(given, { protect: false }, `${name}.`);
+  return { item, delta, ...members(given, ["only_free", "region"], `${name}.`), ...flags };
 }
 
 function soldUnits(name: string, value: unknown, owners = ["hold"]): Json {

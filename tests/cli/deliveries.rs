@@ -22,14 +22,14 @@ fn totals(url: &str) -> [u64; 2] {
 }
 
 /// Receives a note. `flags` begins with its number.
-fn receive(url: &str, note: &str, flags: &str, code: i32) -> String {
+pub(crate) fn receive(url: &str, note: &str, flags: &str, code: i32) -> String {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, note).expect("written");
     text(url, &format!("item receive {} --number {flags}", file.path().display()), code)
 }
 
 /// Runs the command that a message advises, as a shell would.
-fn follow(url: &str, message: &str) {
+pub(crate) fn follow(url: &str, message: &str) {
     let advised = message.lines().find_map(|line| line.split_once("run: holdfast "));
     let script = format!("\"$0\" {} --url {url}", advised.expect(message).1);
     let mut shell = std::process::Command::new("sh");

@@ -21,6 +21,7 @@ mod order_changes;
 mod orders;
 mod paths;
 mod reasons;
+mod regional_deliveries;
 mod resume;
 mod returns;
 mod sales;

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::barcodes::note_barcode;
 use super::includes::unchanged_parts;
-use super::outline::{decode_item, find_item, is_on_one_shard, is_spread, parts_of};
+use super::outline::{decode_item, find_item, has_regions, is_on_one_shard, is_spread, parts_of};
+use super::protection::{advise_floor, warn_if_restored};
 use super::sheet::print_note;
 use crate::CliError;
 use crate::json::without_nulls;
@@ -145,6 +146,9 @@ impl AdjustArgs {
                 }
             }
         };
+        let units = delta.and_then(|delta| u64::try_from(delta).ok());
+        let delivery = region.as_deref().zip(units);
+        let delivery = delivery.map(|(region, units)| RegionDelivery { region, units, protect });
         let problem = match with_key(&key, sent).await? {
             Err(CallError::Refused(problem)) => problem,
             answered => {
@@ -156,12 +160,15 @@ impl AdjustArgs {
                 if let Ok(item) = decode_item(&body) {
                     note_losses(&item, delta.is_none_or(|delta| delta < 0), console);
                 }
-                if let Some(units @ 1..) = delta.filter(|_| !protect) {
-                    note_open_delivery(&body, region.as_deref(), units, console);
+                if let Some((delivery, found)) = delivery.zip(decode_item(&body).ok()) {
+                    delivery.warn_of_floor(client, &found, console).await;
                 }
                 return Ok(body);
             }
         };
+        if problem.slug == "idempotency-key-reused" {
+            return Err(CliError::Refused(with_key_advice(problem, client, &item, delivery).await));
+        }
         if on_hand.is_some() && problem.slug == "revision-mismatch" {
             return Err(CliError::Refused(with_recount_advice(problem, &item)));
         }
@@ -217,22 +224,59 @@ fn note_losses(item: &ItemInfo, may_have_lowered: bool, console: Console) {
     }
 }
 
-/// Says that a delivery has not raised its region's floor.
-fn note_open_delivery(item: &Value, region: Option<&str>, units: i64, console: Console) {
-    let Some(item) = decode_item(item).ok().filter(|it| it.regions.len() > 1 && !it.collapsed)
-    else {
-        return;
+/// Units that an adjustment adds to one region.
+#[derive(Clone, Copy)]
+struct RegionDelivery<'a> {
+    region: &'a str,
+    units: u64,
+    protect: bool,
+}
+
+impl RegionDelivery<'_> {
+    /// Says if the region's floor may not be what the user expects after the delivery.
+    async fn warn_of_floor(self, client: &Client, item: &ItemInfo, console: Console) {
+        let RegionDelivery { region, units, protect } = self;
+        let Some(plan) = item.regions.get(region).filter(|_| has_regions(item)) else { return };
+        if protect {
+            warn_if_restored(item, region, console);
+            return;
+        }
+        let advice = advise_floor(client, &item.item, region, units).await;
+        console.message(&format!(
+            "warning: the floor of {region:?} stays at {}, and does not cover the new units: other \
+             regions can buy all {units}. Give --protect with the next delivery, but do not repeat \
+             this one. {advice}",
+            plan.floor
+        ));
+    }
+}
+
+/// Rewords the refusal of a key that has already acted, with advice that books nothing twice.
+async fn with_key_advice(
+    problem: Problem,
+    client: &Client,
+    item: &str,
+    delivery: Option<RegionDelivery<'_>>,
+) -> Problem {
+    let Some(field) = problem.members.get("field").and_then(Value::as_str) else { return problem };
+    let protected = delivery.filter(|delivery| delivery.protect);
+    let mut detail = if field == "protect" {
+        let how = if protected.is_some() { "without" } else { "with" };
+        format!("the key has already booked these units, {how} --protect. Do not book them again.")
+    } else {
+        format!(
+            "the key has already made an adjustment with a different `{field}`, which `holdfast \
+             item adjustments {}` lists. That one stands, and another key would add this one to \
+             it. If its quantity was wrong, book only the difference, under a new key.",
+            shell_quote(item)
+        )
     };
-    let Some((name, plan)) = region.and_then(|name| item.regions.get_key_value(name)) else {
-        return;
-    };
-    console.message(&format!(
-        "warning: the floor of {name:?} stays at {}, and does not cover the new units: other \
-         regions can buy all {units}. --protect raises the floor with a delivery, and `holdfast \
-         item regions {} --set …` raises it now",
-        plan.floor,
-        shell_quote(&item.item)
-    ));
+    if let Some(RegionDelivery { region, units, .. }) = protected {
+        // The ledger compares `protect` last, so another field leaves the first floor unknown.
+        let doubt = if field == "protect" { "" } else { " It may have raised the floor already." };
+        detail += &format!("{doubt} {}", advise_floor(client, item, region, units).await);
+    }
+    Problem { detail, ..problem }
 }
 
 /// Rewords the refusal of an outdated count, which the new revision alone must not repair.
@@ -250,7 +294,7 @@ fn is_about_the_amount(problem: &Problem) -> bool {
 }
 
 async fn has_several_regions(client: &Client, item: &str) -> bool {
-    matches!(find_item(client, item).await, Ok(Some(it)) if it.regions.len() > 1 && !it.collapsed)
+    matches!(find_item(client, item).await, Ok(Some(it)) if has_regions(&it))
 }
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.

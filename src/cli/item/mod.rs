@@ -18,6 +18,7 @@ mod movements;
 mod moving;
 pub(super) mod outline;
 mod part_regions;
+mod protection;
 pub(super) mod resume;
 pub(super) mod rules;
 pub(super) mod sections;
@@ -155,6 +156,7 @@ hall.json:
     /// and Qty. The command is safe to repeat: an item gets each --number once.
     #[command(after_help = "Examples:
   holdfast item receive note.csv --number acme-4711 --dry-run
+  holdfast item receive note.csv --number acme-4711 --regions
   holdfast item receive note.csv --number acme-4711 --item-suffix /berlin \\
     --column item='Your code' --column quantity=Packed --subtract Damaged")]
     Receive(Box<delivery::ReceiveArgs>),

@@ -65,6 +65,11 @@ pub(super) fn is_on_one_shard(item: &ItemInfo) -> bool {
     item.layout.buckets.iter().all(|bucket| bucket.shard == item.layout.home_shard)
 }
 
+/// Returns whether the item sells by several regions.
+pub(super) fn has_regions(item: &ItemInfo) -> bool {
+    item.regions.len() > 1 && !item.collapsed
+}
+
 /// Returns the number of buckets that take new holds, unless they are in several regions.
 pub(super) fn buckets_of(item: &ItemInfo) -> Option<usize> {
     if item.collapsed {

@@ -97,8 +97,9 @@ fn cli_detail(problem: &Problem) -> Option<String> {
             }
             format!("{} fields break a rule:\n  {}", rules.len(), rules.join("\n  "))
         }
-        "idempotency-key-reused" if text("reason").is_none() => format!(
-            "the key was used before with a different `{}`. Repeat that request, or omit --key.",
+        "idempotency-key-reused" if text("reason").is_none() && !is_reworded => format!(
+            "the key was used before with a different `{}`. That request stands, and this one \
+             changed nothing. With another key or none, the command would act in addition to it.",
             text("field")?
         ),
         _ => return None,

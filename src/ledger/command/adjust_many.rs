@@ -1,7 +1,8 @@
 //! Changes the totals of several items, all or none, in a cluster of one shard.
 //!
 //! Each item's receipt has a hash of the whole request. Items forget their receipts at different
-//! times, so any one of them answers a retry.
+//! times, so any one of them answers a retry. An item with changes in several regions
+//! (`adjust_regions.rs`) lists each as an adjustment, and the last one is its receipt.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -26,13 +27,19 @@ pub struct AdjustMany {
 }
 
 /// One item's share of an [`AdjustMany`].
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemDelta {
     pub item: String,
     /// The units to add or, if negative, to remove.
     pub delta: i64,
     /// See [`Adjust::only_free`].
     pub only_free: bool,
+    /// The region whose quota rises with the total.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// See [`Adjust::protect`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protect: Option<Protection>,
 }
 
 /// An item's figures after an [`AdjustMany`]. All are zero if it has been deleted since.
@@ -45,6 +52,13 @@ pub struct AdjustedFigures {
 
 impl Handler for AdjustMany {
     type Plan = Vec<(Adjust, AdjustPlan)>;
+
+    fn since(many: &Self) -> SchemaVersion {
+        if many.changes.iter().any(|it| it.region.is_some() || it.protect.is_some()) {
+            return SchemaVersion::ELEVENTH;
+        }
+        SchemaVersion::FIRST
+    }
 
     fn destination(many: &Self) -> Destination<'_> {
         Destination::Home(OrderBook::of(&many.tenant))
@@ -78,10 +92,20 @@ impl Handler for AdjustMany {
         let sum = many.changes.iter().map(|change| change.delta).fold(0, i64::saturating_add);
         let is_move = sum == 0 && ledger.follows(Rule::BalancedAdjustmentIsMove);
         let cause = if is_move { MovementKind::Move } else { MovementKind::Delta };
-        for (adjust, plan) in plans {
+        for (at, (adjust, mut plan)) in plans.into_iter().enumerate() {
+            let is_same_item = |other: &ItemDelta| other.item == adjust.name.item;
+            if many.changes[..at].iter().any(is_same_item) {
+                // An earlier change has outdated the plan.
+                let current = Adjust::check(&adjust, ledger);
+                debug_assert!(current.is_ok(), "an item's changes were checked together");
+                let Ok(current) = current else { continue };
+                plan = current;
+            }
+            let is_last = !many.changes[at..].iter().skip(1).any(is_same_item);
+            let caller_key = if is_last { many.key.as_str() } else { "" };
             if let Some((key, _)) = ledger.change_stock(&adjust, plan, cause) {
                 let change = RecordedChange::Joint(adjust.change, request);
-                ledger.remember_change(key, &many.key, &many.reason, change, None);
+                ledger.remember_change(key, caller_key, &many.reason, change, None);
             }
         }
         many.answer(ledger, false)
@@ -92,9 +116,13 @@ impl AdjustMany {
     /// Identifies the request, in any sequence of its changes. Stored data has the result.
     fn hash(&self) -> u64 {
         let mut changes = Vec::from_iter(&self.changes);
-        changes.sort_unstable();
+        changes.sort_unstable_by_key(|it| (&it.item, it.delta, it.only_free, &it.region));
         changes.iter().fold(xxh3_64(self.reason.as_bytes()), |hash, change| {
             let bytes = value::to_bytes(&(&change.item, change.delta, change.only_free));
+            let hash = xxh3_64_with_seed(&bytes.unwrap_or_default(), hash);
+            let Some(region) = &change.region else { return hash };
+            // A retry may bring other facts with its protection.
+            let bytes = value::to_bytes(&(region, change.protect.is_some()));
             xxh3_64_with_seed(&bytes.unwrap_or_default(), hash)
         })
     }
@@ -130,11 +158,10 @@ impl AdjustMany {
 
     fn plan(&self, at: usize, ledger: &Ledger) -> Checked<(Adjust, AdjustPlan)> {
         let own = &self.changes[at];
-        let ItemDelta { item, delta, only_free } = own;
-        let is_first = self.changes[..at].iter().all(|earlier| earlier.item != *item);
-        require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
+        let ItemDelta { item, delta, only_free, protect, region: _ } = own;
+        let mut of_item = Vec::from_iter(self.changes[..at].iter().filter(|it| it.item == *item));
+        of_item.iter().try_for_each(|earlier| own.check_beside(earlier))?;
         let name = self.name_of(own).owned();
-        let units = delta.unsigned_abs();
         let rule =
             "must have one bucket: adjust a spread item by a call of its own, or collapse it";
         let (_, stored) = ledger.item_at_home(&name)?;
@@ -142,11 +169,16 @@ impl AdjustMany {
             let may_raise = ledger.follows(Rule::JointAdjustmentMayRaiseSpreadItem);
             require(may_raise && *delta > 0, "item", rule)?;
         }
-        let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
+        let change = own.resolve(stored)?;
         let key = self.key.clone();
         let reason = self.reason.clone();
-        let adjust = Adjust { name, key, change, reason, only_free: *only_free, protect: None };
-        Adjust::check(&adjust, ledger).map(|plan| (adjust, plan))
+        let adjust = Adjust { name, key, change, reason, only_free: *only_free, protect: *protect };
+        let plan = Adjust::check(&adjust, ledger)?;
+        if !of_item.is_empty() {
+            of_item.push(own);
+            ledger.check_deliveries_together(&adjust.name, &of_item)?;
+        }
+        Ok((adjust, plan))
     }
 
     fn answer(&self, ledger: &Ledger, replayed: bool) -> Answer {

@@ -22,6 +22,13 @@ pub enum FinalAdjust {
 impl Handler<Box<FinalAdjust>> for FinalAdjust {
     type Plan = Demand;
 
+    fn since(last: &Box<Self>) -> SchemaVersion {
+        match &**last {
+            Self::One(adjust) | Self::NotLowered { adjust, .. } => Adjust::since(adjust),
+            Self::Many(many) => AdjustMany::since(many),
+        }
+    }
+
     fn destination(last: &Box<Self>) -> Destination<'_> {
         match &**last {
             Self::One(adjust) | Self::NotLowered { adjust, .. } => Adjust::destination(adjust),

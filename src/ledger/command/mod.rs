@@ -11,6 +11,7 @@
 mod accept_stock;
 mod adjust;
 mod adjust_many;
+mod adjust_regions;
 mod advance;
 mod archive;
 mod at_revision;

@@ -53,12 +53,9 @@ impl Ledger {
         let excess = first.stock.excess();
         let wanted_total = home.total.saturating_add(units).saturating_sub(excess);
         let total = wanted_total.max(home.total.saturating_sub(self.shelf_view(first).available()));
-        let units = units.saturating_sub(excess.saturating_sub(first.stock.available()));
+        let units = units.saturating_sub(self.shortage_before_delivery(first));
 
-        let now = self.now().0;
-        let here = self.buckets_of(key).filter(|bucket| bucket.region == ordinal);
-        let taken_here = here.map(|bucket| bucket.live(now).saturating_add(bucket.stock.sold()));
-        let taken = taken_here.fold(protection.taken_elsewhere, u64::saturating_add);
+        let taken = self.taken_before_delivery(key, ordinal, protection);
         if units > 0 {
             region.floor = region.floor.max(taken).saturating_add(units);
         }

@@ -190,6 +190,9 @@ rules! {
         QuotasFallBeforeFloors,
         /// Before, a bundle took every part from the part's default region.
         PartTakesRegionOfLine,
+        /// Before, a protected delivery that was repeated after a restore raised its floor over the
+        /// recorded sales, even if those had taken its own units.
+        RepeatedDeliveryPrecedesLostSales,
     }
 }
 

@@ -8,7 +8,7 @@ use super::request::ClientRequest;
 use super::{CallError, Client, to_json};
 use crate::runtime::Instant;
 
-/// Changes of up to 250 different items, which apply all or none.
+/// Up to 250 changes of different items or regions, which apply all or none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct JointAdjustment {
@@ -65,12 +65,30 @@ pub struct ItemDelta {
     /// Whether a removal takes only units that are available and on the shelf; true when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only_free: Option<bool>,
+    /// The region whose quota rises with the total. Needs schema version 11.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// Whether the floor of `region` rises over the added units.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protect: bool,
 }
 
 impl ItemDelta {
     /// Adds units to an item, or removes free ones.
     pub fn new(item: impl Into<String>, delta: i64) -> ItemDelta {
-        ItemDelta { item: item.into(), delta, only_free: None }
+        ItemDelta { item: item.into(), delta, only_free: None, region: None, protect: false }
+    }
+
+    /// Adds the units to a region's quota too. An item may have one change for each region.
+    #[must_use]
+    pub fn region(self, region: impl Into<String>) -> ItemDelta {
+        ItemDelta { region: Some(region.into()), ..self }
+    }
+
+    /// Keeps the added units for their region, so that no other region can buy them.
+    #[must_use]
+    pub fn protect(self) -> ItemDelta {
+        ItemDelta { protect: true, ..self }
     }
 }
 

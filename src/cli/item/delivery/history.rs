@@ -6,6 +6,8 @@
 //! All such items go back in time together, about a month in each round. They then need the same
 //! volumes of history at the same time, and a node reads each once.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::api::{AdjustmentList, ItemAdjustment, LIST_LIMIT_MAX, Timestamp};
 use holdfast_client::{CallError, Client, path_segment};
@@ -15,9 +17,10 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::CliError;
 use crate::item::concurrency;
 use crate::item::includes::unchanged_parts;
-use crate::item::outline::{find_item, parts_of};
+use crate::item::outline::{find_item, has_regions, parts_of};
 use crate::item::sheet::delivery::DeliveryRow;
 use crate::output::advice::shell_quote;
+use crate::output::format::listed;
 use crate::output::progress;
 use crate::request::{fetch_as, item_path};
 
@@ -27,17 +30,22 @@ const KEPT_MIN: usize = 1_000;
 const PAGE_MS: u64 = 30 * 86_400_000;
 /// The fewest adjustments of a page.
 const PAGE_MIN: u64 = 32;
+/// The advice for units that were booked, but not for their row's region.
+const MISPLACED: &str = "Do not receive those units again: `holdfast item regions ITEM --set …` \
+    gives their quota and floor to the right region. To compare or --complete only each item's \
+    sum, repeat the command without --regions";
 
 /// The trace of a note in one item's adjustments.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct DeliveryTrace {
     exists: bool,
+    has_regions: bool,
     /// The names of a bundle's parts.
     parts: Vec<String>,
     /// The number of adjustments with the note's reason.
     bookings: usize,
-    /// Their sum.
-    units: i64,
+    /// Their sum for each region that they name.
+    units: BTreeMap<Option<String>, i64>,
     /// The time of the oldest.
     at: Option<Timestamp>,
     /// Adjustments up to this time may be forgotten.
@@ -60,9 +68,21 @@ impl DeliveryTrace {
         let reason = fold_reason(reason);
         for earlier in adjustments.iter().filter(|it| fold_reason(&it.reason) == reason) {
             self.bookings += 1;
-            self.units = self.units.saturating_add(earlier.delta.unwrap_or_default());
+            let units = self.units.entry(earlier.region.clone()).or_default();
+            *units = units.saturating_add(earlier.delta.unwrap_or_default());
             self.at = Some(earlier.at);
         }
+    }
+
+    /// Counts all bookings as if they named no region.
+    fn join_regions(&mut self) {
+        let sum = self.units.values().copied().fold(0, i64::saturating_add);
+        self.units = BTreeMap::from([(None, sum)]);
+    }
+
+    /// Returns the units that are booked for a row.
+    fn units_of(&self, row: &DeliveryRow) -> i64 {
+        self.units.get(&row.region).copied().unwrap_or(0)
     }
 
     /// Returns whether the history ends after the time at which other items got the note.
@@ -71,7 +91,7 @@ impl DeliveryTrace {
     }
 }
 
-/// The rows of a note, each with its trace.
+/// The rows of a note, each with the trace of its item.
 pub(super) struct DeliveryHistory<'a> {
     reason: &'a str,
     date: Option<Timestamp>,
@@ -79,27 +99,37 @@ pub(super) struct DeliveryHistory<'a> {
 }
 
 impl<'a> DeliveryHistory<'a> {
+    /// Reads each item once. Without `by_region`, only an item's sum is compared with its row.
     pub(super) async fn read(
         client: &Client,
         rows: &'a [DeliveryRow],
         reason: &'a str,
         date: Option<Timestamp>,
+        by_region: bool,
     ) -> Result<DeliveryHistory<'a>, CallError> {
-        let bar = progress::bar(rows.len() as u64, "items");
+        let mut seen = BTreeSet::new();
+        let names = rows.iter().map(|row| row.item.as_str());
+        let items = Vec::from_iter(names.filter(|item| seen.insert(*item)));
+        let bar = progress::bar(items.len() as u64, "items");
         let at_once = concurrency(client).await;
-        let reads = stream::iter(rows).map(|row| Box::pin(begin_trace(client, &row.item, reason)));
+        let reads = stream::iter(&items).map(|item| Box::pin(begin_trace(client, item, reason)));
         let mut traces: Vec<DeliveryTrace> = reads.buffered(at_once).try_collect().await?;
         while let open @ 1.. = traces.iter().filter(|trace| trace.next.is_some()).count() {
-            bar.set_position((rows.len() - open) as u64);
-            let reads = stream::iter(rows.iter().zip(&mut traces))
-                .map(|(row, trace)| Box::pin(read_page(client, &row.item, (reason, date), trace)));
+            bar.set_position((items.len() - open) as u64);
+            let reads = stream::iter(items.iter().zip(&mut traces))
+                .map(|(item, trace)| Box::pin(read_page(client, item, (reason, date), trace)));
             reads.buffer_unordered(at_once).try_collect::<()>().await?;
         }
         for trace in &mut traces {
             // No note is received before its date.
             trace.horizon = trace.horizon.filter(|horizon| date <= Some(*horizon));
+            if !by_region || !trace.has_regions {
+                trace.join_regions();
+            }
         }
-        Ok(DeliveryHistory { reason, date, rows: rows.iter().zip(traces).collect() })
+        let traces = BTreeMap::from_iter(items.into_iter().zip(traces));
+        let rows = rows.iter().map(|row| (row, traces[row.item.as_str()].clone())).collect();
+        Ok(DeliveryHistory { reason, date, rows })
     }
 
     /// Returns the time at which the first item got the number, if any has.
@@ -170,24 +200,34 @@ impl<'a> DeliveryHistory<'a> {
         let mut missing = Vec::new();
         let mut mistakes = String::new();
         let mut advice = Vec::new();
-        for (DeliveryRow { number, item, units }, trace) in &self.rows {
-            let rest = units.saturating_sub(trace.units);
-            let got = format!("got {}, not {units}", trace.units);
+        let mut corrected = BTreeSet::new();
+        for (row @ DeliveryRow { number, item, units, .. }, trace) in &self.rows {
+            let rest = units.saturating_sub(trace.units_of(row));
+            let place = row.region.as_ref().map(|it| format!(" in {it:?}")).unwrap_or_default();
+            let got = format!("got {}{place}, not {units}", trace.units_of(row));
+            // An item's corrections would share a key, so a second one waits for the next run.
+            let mut correction = || {
+                if corrected.insert(item) {
+                    return self.correction(row, rest, trace);
+                }
+                "Then repeat this command, which prints the item's next correction".to_owned()
+            };
             let (mistake, next) = if !trace.exists && *units > 0 {
                 let next = "Check the names and --item-suffix, or create each new item with \
                             --total 0";
                 ("does not exist".to_owned(), next.to_owned())
             } else if rest == 0 || (trace.may_have_forgotten(at) && !completes) {
                 continue;
+            } else if let Some(surplus) = self.surplus_of(item, trace).filter(|_| rest > 0) {
+                (format!("{got}, but {surplus}"), MISPLACED.to_owned())
             } else if at.is_none() || (completes && rest > 0 && trace.horizon.is_none()) {
-                let row = DeliveryRow { number: *number, item: item.clone(), units: rest };
-                missing.push((trace.bookings, row));
+                missing.push((trace.bookings, DeliveryRow { units: rest, ..(*row).clone() }));
                 continue;
             } else if trace.horizon.is_some() {
                 let doubt = "in its remembered adjustments, and older ones are forgotten";
-                (format!("{got}, {doubt}"), self.correction(item, rest, trace))
+                (format!("{got}, {doubt}"), correction())
             } else if rest < 0 {
-                (got, self.correction(item, rest, trace))
+                (got, correction())
             } else {
                 let next = "If this is the corrected note, add --complete to receive only the \
                             missing units. Give a further delivery its own --number";
@@ -212,12 +252,31 @@ impl<'a> DeliveryHistory<'a> {
         Err(CliError::Broken(finding + &advice.join("\n")))
     }
 
+    /// Describes the units that an item got beyond its rows. They may be those that another of its
+    /// rows lacks, so that row must not be received.
+    fn surplus_of(&self, item: &str, trace: &DeliveryTrace) -> Option<String> {
+        let mut surplus = Vec::new();
+        for (region, units) in trace.units.iter().filter(|(_, units)| **units > 0) {
+            let own = self.rows.iter().find(|(row, _)| row.item == item && row.region == *region);
+            if *units > own.map_or(0, |(row, _)| row.units) {
+                surplus.push(match region {
+                    Some(region) => format!("{units} in {region:?}"),
+                    None => format!("{units} without a region"),
+                });
+            }
+        }
+        (!surplus.is_empty()).then(|| listed(surplus))
+    }
+
     /// Advises the adjustment after which an item agrees with its row.
-    fn correction(&self, item: &str, units: i64, trace: &DeliveryTrace) -> String {
+    fn correction(&self, row: &DeliveryRow, units: i64, trace: &DeliveryTrace) -> String {
+        let region = row.region.as_ref().map(|it| format!(" --region {}", shell_quote(it)));
+        let region = region.unwrap_or_default();
+        let protect = if row.protect && units > 0 { " --protect" } else { "" };
         format!(
             "If this is the same delivery and the item's stock is wrong, run: holdfast item adjust \
-             {} --delta {units} --reason {} --key {}",
-            shell_quote(item),
+             {} --delta {units}{region}{protect} --reason {} --key {}",
+            shell_quote(&row.item),
             shell_quote(self.reason),
             self.key(trace.bookings)
         )
@@ -232,7 +291,9 @@ async fn begin_trace(
     let Some(found) = find_item(client, item).await? else {
         return Ok(DeliveryTrace::default());
     };
-    let mut trace = DeliveryTrace { exists: true, parts: parts_of(found), ..Default::default() };
+    let has_regions = has_regions(&found);
+    let parts = parts_of(found);
+    let mut trace = DeliveryTrace { exists: true, has_regions, parts, ..Default::default() };
     let query = format!("limit={LIST_LIMIT_MAX}&reason={}", path_segment(reason));
     let mut is_complete = false;
     match list(client, item, &query).await {

@@ -4,9 +4,10 @@
 //! a day, so the command first seeks the number among the reasons of each item's adjustments.
 
 mod history;
+mod regions;
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use holdfast_client::api::Timestamp;
@@ -21,14 +22,18 @@ use super::moving::joint_failure;
 use super::sheet::delivery::{DeliveryColumns, DeliveryRow};
 use super::sheet::{Sheet, SkippedRow, print_note};
 use crate::CliError;
+use crate::json::without_nulls;
 use crate::output::format::counted;
-use crate::output::{Console, escape_controls, rows};
+use crate::output::{Console, escape_controls, present, rows};
 use crate::request::repeatable;
 
 /// The longest number of a note, in bytes: that of an order's.
 const NUMBER_BYTES_MAX: usize = 128;
 /// The advice for a cluster without --shop.
 const INSTEAD: &str = "add each row with `holdfast item adjust --delta`, and a --key for the note";
+/// An item's adjustments do not show whether they were protected, so that is not compared.
+const REPEAT_RAISES_NO_FLOOR: &str = "units that are already received raise no floor now. If they \
+    came without `protect`, raise it with `holdfast item regions ITEM --set …`";
 
 #[derive(Debug, Args)]
 pub(crate) struct ReceiveArgs {
@@ -74,21 +79,19 @@ fn note_date(text: &str) -> Result<Timestamp, &'static str> {
 
 impl ReceiveArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let by_region = self.columns.reads_regions();
         let mut note = self.columns.read(&self.file, console)?;
         // A row that was corrected to 0 must be compared too.
         note.rows.retain(|row| row.units > 0 || self.complete);
-        if note.rows.is_empty() {
-            return Err(CliError::file(&self.file, "the note has no units; nothing was received"));
-        } else if note.rows.iter().filter(|row| row.units > 0).count() > JOINT_ITEMS_MAX {
-            let cause = format!(
-                "the note has {} different items, and one step takes {JOINT_ITEMS_MAX}. Split it \
-                 into files that share no item; nothing was received",
-                note.rows.len()
-            );
-            return Err(CliError::file(&self.file, cause));
+        check_size(&self.file, &note.rows)?;
+        let mut remarks = Vec::new();
+        if by_region {
+            let (rows, remark) = regions::resolve(client, note.rows).await?;
+            note.rows = rows;
+            remarks.extend(remark);
         }
         let reason = format!("delivery {}", self.number);
-        let read = || DeliveryHistory::read(client, &note.rows, &reason, self.date);
+        let read = || DeliveryHistory::read(client, &note.rows, &reason, self.date, by_region);
         let mut history = read().await?;
         if history.missing(self.complete).is_err() {
             // Another run may have received the note between two of the reads.
@@ -99,7 +102,11 @@ impl ReceiveArgs {
         for (bookings, row) in history.missing(self.complete)? {
             steps.entry(history.key(bookings)).or_default().push(row);
         }
-        for remark in history.notes() {
+        remarks.extend(history.notes());
+        if earlier.is_some() && note.rows.iter().any(|row| row.protect) {
+            remarks.push(REPEAT_RAISES_NO_FLOOR.to_owned());
+        }
+        for remark in remarks {
             print_note(&remark, console);
             note.notes.push(remark);
         }
@@ -107,7 +114,7 @@ impl ReceiveArgs {
         let mut added = Vec::new();
         for (key, rows) in steps {
             let step = match self.dry_run {
-                true => rehearse(client).await,
+                true => rehearse(client, &rows).await,
                 false => receive(client, &rows, &reason, &key).await,
             };
             if step.is_err() && outcome == DeliveryOutcome::Received {
@@ -126,14 +133,38 @@ impl ReceiveArgs {
             note.rows = added;
         }
         report(&note, outcome, earlier, console);
+        if outcome == DeliveryOutcome::Received {
+            regions::warn_of_floors(client, &note.rows, console).await;
+        }
         Ok(())
     }
 }
 
+/// Refuses a note that is empty, or too long for one step.
+fn check_size(file: &Path, rows: &[DeliveryRow]) -> Result<(), CliError> {
+    if rows.is_empty() {
+        return Err(CliError::file(file, "the note has no units; nothing was received"));
+    }
+    if rows.iter().filter(|row| row.units > 0).count() <= JOINT_ITEMS_MAX {
+        return Ok(());
+    }
+    let has_regions = rows.iter().any(|row| row.region.is_some());
+    let counting = if has_regions { ", counting each once for each region" } else { "" };
+    let cause = format!(
+        "the note has {} different items{counting}, and one step takes {JOINT_ITEMS_MAX}. Split it \
+         into files that share no item; nothing was received",
+        rows.len()
+    );
+    Err(CliError::file(file, cause))
+}
+
 /// Sends a note for an item that cannot exist, which meets any refusal of the cluster or the token.
-async fn rehearse(client: &Client) -> Result<DeliveryOutcome, CliError> {
+async fn rehearse(client: &Client, rows: &[DeliveryRow]) -> Result<DeliveryOutcome, CliError> {
+    regions::check_open(client, rows).await?;
     let key = client.fresh_key();
-    let note = JointAdjustment::new([ItemDelta::new(&key, 1)], "dry run");
+    let mut change = ItemDelta::new(&key, 1);
+    change.region = rows.iter().find_map(|row| row.region.clone());
+    let note = JointAdjustment::new([change], "dry run");
     match client.adjust_together(&note, &key, client.deadline()).await {
         Err(CallError::Refused(problem)) if problem.status == 404 => Ok(DeliveryOutcome::DryRun),
         sent => sent.map(|_| DeliveryOutcome::DryRun).map_err(|it| joint_failure(it, INSTEAD)),
@@ -146,7 +177,12 @@ async fn receive(
     reason: &str,
     key: &str,
 ) -> Result<DeliveryOutcome, CliError> {
-    let changes = rows.iter().map(|row| ItemDelta::new(&row.item, row.units));
+    let changes = rows.iter().map(|row| {
+        let mut change = ItemDelta::new(&row.item, row.units);
+        change.region.clone_from(&row.region);
+        change.protect = row.protect;
+        change
+    });
     let note = JointAdjustment::new(changes, reason);
     let adding = client.adjust_together(&note, key, client.deadline());
     let error = match repeatable(adding).await? {
@@ -182,12 +218,18 @@ fn report(
     at: Option<Timestamp>,
     console: Console,
 ) {
-    let item = |it: &DeliveryRow| json!({"row": it.number, "item": it.item, "quantity": it.units});
+    let item = |it: &DeliveryRow| {
+        without_nulls(json!({
+            "row": it.number, "item": it.item, "quantity": it.units,
+            "region": it.region, "protect": it.protect.then_some(true),
+        }))
+    };
     let skip = |it: &SkippedRow| json!({"row": it.number, "item": it.item, "reason": it.reason});
     let items = Vec::from_iter(note.rows.iter().map(item));
     let skipped = Vec::from_iter(note.skipped.iter().map(skip));
     let body = json!({"outcome": outcome, "items": items, "skipped": skipped, "notes": note.notes});
-    console.data(&body, || rows(&items, &["row", "item", "quantity"]));
+    let optional = present(&items, &["region", "protect"]);
+    console.data(&body, || rows(&items, &[&["row", "item", "quantity"], &optional[..]].concat()));
     for SkippedRow { number, reason, .. } in &note.skipped {
         console.message(&escape_controls(&format!("row {number} skipped: {reason}")));
     }
@@ -198,7 +240,8 @@ fn report(
         );
     }
     let units = note.rows.iter().map(|row| row.units as usize).sum();
-    let sum = format!("{} of {}", counted(units, "unit"), counted(items.len(), "item"));
+    let names = BTreeSet::from_iter(note.rows.iter().map(|row| &row.item));
+    let sum = format!("{} of {}", counted(units, "unit"), counted(names.len(), "item"));
     let when = at.map(|at| format!(" at {at}")).unwrap_or_default();
     console.message(&match outcome {
         DeliveryOutcome::Received => format!("received {sum}"),

@@ -12,7 +12,9 @@ use super::decimals::DecimalMark;
 use super::entries::{QuantityRow, read_entries};
 use super::header::SheetHeader;
 use super::mapping::{ColumnFlag, MappingArgs, RepeatedNames};
-use super::{CsvRecord, Sheet, SheetError, SheetKind, is_named, read_sheet, rivals, shell_word};
+use super::{
+    CsvRecord, Sheet, SheetError, SheetKind, is_named, read_sheet, regions, rivals, shell_word,
+};
 use crate::CliError;
 use crate::item::barcodes::is_like_barcode;
 use crate::output::Console;
@@ -57,11 +59,18 @@ const QUANTITY_WORDS: &[&str] = &[
     "aantal",
 ];
 
+const UNPROTECTED: &str = "there is no column `protect`, so no floor rises, and any region can \
+    buy the units. For another name, add --column protect=HEADER";
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "A supplier's own file")]
 pub(crate) struct DeliveryColumns {
-    /// Read `item` or `quantity` from the column HEADER. Up to 8 columns for `item` are joined with
-    /// `/`, as in shirt/M.
+    /// Read the column `region`, whose quota gets the row's units, and the column `protect`, where
+    /// `yes` raises the region's floor over them. An item may have a row for each region.
+    #[arg(long)]
+    regions: bool,
+    /// Read `item`, `quantity`, `region` or `protect` from the column HEADER. Up to 8 columns for
+    /// `item` are joined with `/`, as in shirt/M. The last two fields imply --regions.
     #[arg(long = "column", value_name = "FIELD=HEADER", value_parser = column)]
     columns: Vec<ColumnFlag>,
     /// Read the quantity from this column in the rows that fill it, such as your own count.
@@ -82,12 +91,16 @@ pub(crate) struct DeliveryColumns {
     skip_invalid: bool,
 }
 
-/// The sum of the rows with one name.
+/// The sum of the rows with one name and region.
+#[derive(Clone)]
 pub(crate) struct DeliveryRow {
     /// The first row's number in a spreadsheet, from 1.
     pub(crate) number: usize,
     pub(crate) item: String,
     pub(crate) units: i64,
+    pub(crate) region: Option<String>,
+    /// Whether the region's floor rises over the units.
+    pub(crate) protect: bool,
 }
 
 impl QuantityRow for DeliveryRow {
@@ -98,10 +111,12 @@ impl QuantityRow for DeliveryRow {
 
 fn column(text: &str) -> Result<ColumnFlag, &'static str> {
     let flag = text.split_once('=').and_then(|(field, header)| {
-        let field = SheetKind::Delivery.fields().into_iter().find(|it| is_named(field, it))?;
+        let mut fields = SheetKind::Delivery.fields().into_iter().chain(regions::FIELDS);
+        let field = fields.find(|it| is_named(field, it))?;
         Some(ColumnFlag { field, header: header.trim().to_owned() })
     });
-    flag.filter(|it| !it.header.is_empty()).ok_or("must be item=HEADER or quantity=HEADER")
+    flag.filter(|it| !it.header.is_empty())
+        .ok_or("must be item=HEADER, quantity=HEADER, region=HEADER or protect=HEADER")
 }
 
 /// Checks one row's units. Unlike a total, a delivery cannot be corrected by sending it again.
@@ -114,6 +129,11 @@ pub(super) fn broken_rule(units: i64) -> Option<&'static str> {
 }
 
 impl DeliveryColumns {
+    /// Returns whether the note's regions count.
+    pub(crate) fn reads_regions(&self) -> bool {
+        self.regions || self.columns.iter().any(|flag| regions::FIELDS.contains(&flag.field))
+    }
+
     /// Reads a delivery note from a file, or from stdin for `-`.
     ///
     /// # Errors
@@ -124,6 +144,7 @@ impl DeliveryColumns {
         file: &Path,
         console: Console,
     ) -> Result<Sheet<DeliveryRow>, CliError> {
+        let reads_regions = self.reads_regions();
         let given = MappingArgs {
             columns: self.columns,
             prefer: self.prefer,
@@ -138,16 +159,26 @@ impl DeliveryColumns {
             let mut options = given.clone();
             options.columns.extend(recognise_columns(text, &given)?);
             let map = options.check(SheetKind::Delivery);
-            let header =
+            let mut header =
                 map.map_err(|e| SheetError::new(None, e.to_string()))?.header(text, notes)?;
+            if reads_regions {
+                regions::bind(&mut header)?;
+            }
             rivals::check(&header, &given, SheetKind::Delivery, notes)?;
             let ignored = listed(header.unread().map(|(_, cell)| excerpt(cell)));
             if !ignored.is_empty() {
                 notes.push(format!("these columns are ignored: {ignored}"));
             }
-            read_entries(&header, &options, SheetKind::Delivery, notes, |entry, row, _| {
+            if !reads_regions {
+                notes.extend(regions::note_on_ignored(&header));
+            } else if header.position("protect").is_none() {
+                notes.push(UNPROTECTED.to_owned());
+            }
+            read_entries(&header, &options, SheetKind::Delivery, notes, |entry, row, errors| {
                 let units = entry.quantity.unwrap_or_default();
-                DeliveryRow { number: row.number(), item: entry.item, units }
+                let region = regions::region_of(row);
+                let protect = regions::is_protected(row).map_err(|e| errors.push(e)) == Ok(true);
+                DeliveryRow { number: row.number(), item: entry.item, units, region, protect }
             })
         })
     }

@@ -33,6 +33,14 @@ pub(super) trait QuantityRow {
     fn set_quantity(&mut self, units: i64);
 }
 
+/// The rows with one key are repeats.
+#[derive(PartialEq, Eq, Hash)]
+struct RowKey {
+    item: String,
+    /// The cells of a delivery note's `region` and `protect`.
+    destination: Vec<String>,
+}
+
 /// The first row with a name.
 struct FirstRow {
     number: usize,
@@ -57,7 +65,7 @@ struct EntryReader<'a> {
     /// The number, name and units of each row that is off sale. Its note depends on later rows.
     off_sale_rows: Vec<(usize, String, i64)>,
     states: Option<InventoryStates>,
-    seen: HashMap<String, FirstRow>,
+    seen: HashMap<RowKey, FirstRow>,
     has_repeats: bool,
     /// The number of entries so far.
     entries: usize,
@@ -108,7 +116,7 @@ pub(super) fn read_entries<T: QuantityRow>(
         );
         return Err(SheetError::new(None, message).into());
     }
-    for (item, FirstRow { number, index, units, .. }) in &reader.seen {
+    for (RowKey { item, .. }, FirstRow { number, index, units, .. }) in &reader.seen {
         let Some(units) = *units else { continue };
         let is_debt = units < 0 && kind == SheetKind::List;
         if is_debt {
@@ -220,7 +228,8 @@ impl EntryReader<'_> {
         let is_zero = self.options.off_sale_as_zero;
         let remark = if is_zero { Remark::OffSaleAsZero } else { Remark::OffSale };
         for (number, item, units) in &self.off_sale_rows {
-            if self.seen.get(item).is_some_and(|first| first.is_on_sale) {
+            let key = RowKey { item: item.clone(), destination: Vec::new() };
+            if self.seen.get(&key).is_some_and(|first| first.is_on_sale) {
                 self.remarks.add(Remark::OffSaleLeftOut, *number, item, *units);
             } else if *units > 0 {
                 self.remarks.add(remark, *number, item, *units);
@@ -319,11 +328,13 @@ impl EntryReader<'_> {
         let merged = ["item", self.kind.quantity(), PREFERRED, SUBTRACTED];
         let columns = self.header.columns.iter();
         let others = columns.filter(|(_, field)| repeated.is_some() && !merged.contains(field));
-        let others = others.map(|(at, _)| row.record.cell(*at).to_owned()).collect();
+        let others = Vec::from_iter(others.map(|(at, _)| row.record.cell(*at).to_owned()));
+        let destination =
+            if self.kind == SheetKind::Delivery { others.clone() } else { Vec::new() };
+        let key = RowKey { item: item.to_owned(), destination };
         let is_on_sale = !self.off_sale.has(&row.record);
-        let Some(first) = self.seen.get_mut(item) else {
-            self.seen
-                .insert(item.to_owned(), FirstRow { number, index, units, is_on_sale, others });
+        let Some(first) = self.seen.get_mut(&key) else {
+            self.seen.insert(key, FirstRow { number, index, units, is_on_sale, others });
             return Ok(true);
         };
         self.has_repeats = true;

@@ -20,6 +20,7 @@ mod regions;
 pub(crate) mod revisions;
 pub(crate) mod sale_window;
 pub(crate) mod settings;
+mod taken;
 pub(crate) mod total;
 pub(crate) mod view;
 

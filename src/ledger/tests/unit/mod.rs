@@ -15,6 +15,7 @@ mod chains;
 mod collapse;
 mod cut;
 mod deadline;
+mod deliveries;
 mod draw;
 mod duties;
 mod events;

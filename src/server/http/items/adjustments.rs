@@ -93,7 +93,7 @@ fn adjustment(view: AdjustmentView) -> ItemAdjustment {
 /// The longest reason of an adjustment, in bytes.
 pub(super) const REASON_BYTES_MAX: usize = 256;
 pub(super) const ONLY_FREE_RULE: &str = "must be left out without a negative `delta`";
-const PROTECT_RULE: &str = "must be left out without a positive `delta` and a `region`";
+pub(super) const PROTECT_RULE: &str = "must be left out without a positive `delta` and a `region`";
 
 /// Changes an item's stock (`POST /v1/items/{item}/adjustments`): by `delta` and `reason`, or, with
 /// `If-Match`, by `set_total`, or by `on_hand` and `shipped`, `allowance`, or both.

@@ -1,17 +1,19 @@
 //! `POST /v1/adjustments`: changes the stock of several items, all or none.
 
 use axum::http::StatusCode;
+use futures_util::future::try_join_all;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::{
-    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, JOINT_ITEMS_MAX, NameRef,
-    Refusal,
+    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, ItemName, ItemView,
+    JOINT_ITEMS_MAX, NameRef, Protection, Refusal, SchemaVersion,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use super::adjustments::{ONLY_FREE_RULE, REASON_BYTES_MAX};
+use super::adjustments::{ONLY_FREE_RULE, PROTECT_RULE, REASON_BYTES_MAX};
 use super::bundles::LocalParts;
+use super::spread;
 use crate::http::access::audit::AuditDetail;
 use crate::http::openapi::parameter::unicode_name;
 use crate::http::openapi::route_doc::RouteDoc;
@@ -31,7 +33,7 @@ pub(crate) struct JointAdjustmentRequest {
     /// The reason, at most 256 bytes.
     #[schema(min_length = 1, max_length = 256)]
     reason: String,
-    /// The changes, each for another counted item. A spread item's must be positive.
+    /// The changes, each for another counted item or region. A spread item's must be positive.
     #[schema(min_items = 1, max_items = 250)]
     changes: Vec<ItemDeltaRequest>,
     /// Stores a refusal of the stock under the key, so that no attempt with that key acts later.
@@ -52,6 +54,13 @@ struct ItemDeltaRequest {
     /// With a negative `delta`, true by default: the units must be available and on the shelf.
     /// False lets a tracked item become short.
     only_free: Option<bool>,
+    /// With a positive `delta`: the region whose quota rises with the total. An item may have one
+    /// change for each region. Needs schema version 11.
+    #[schema(nullable = false, min_length = 1, max_length = 128)]
+    region: Option<String>,
+    /// With a `region`: raises its floor over the new units, so that no other region can buy them.
+    #[schema(nullable = false)]
+    protect: Option<bool>,
 }
 
 /// The items after a joint adjustment.
@@ -86,17 +95,23 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let tenant = call.tenant()?;
     let key = call.key()?.into_owned();
-    let (is_final, many) =
+    let (is_final, mut many) =
         call.fields()?.parse(|it| Some((it.flag("final"), read(it, tenant.to_owned(), key)?)))?;
     let instead = "Here, adjust each item by itself: first remove units with `only_free`, then add \
                    them. `/v1/adjustments:batch` takes many independent changes.";
     state.require_one_home("Adjusting several items together", instead)?;
+    let deadline = call.deadline()?;
+    if many.changes.iter().any(|change| change.region.is_some()) {
+        state.require_schema("`region`", SchemaVersion::ELEVENTH, deadline).await?;
+    }
+    let protected = many.changes.iter_mut().filter(|change| change.protect.is_some());
+    let reads = protected.map(|change| read_protection(state, call, tenant, change));
+    let protected_items = try_join_all(reads).await?;
     let names: Vec<_> = many.changes.iter().map(|change| change.item.clone()).collect();
     let command = match is_final {
         true => Command::FinalAdjust(Box::new(FinalAdjust::Many(many))),
         false => Command::AdjustMany(many),
     };
-    let deadline = call.deadline()?;
     let reply = state.submit(call, command).await?;
     if let Outcome::Answered(Answer::Refused(Refusal::Line { line, item, why })) = &reply.outcome {
         let failure = HttpError::from(Refusal::clone(why)).with_origin(Origin::of(&reply));
@@ -106,6 +121,9 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let Answer::Adjusted { items, replayed } = answer else {
         return Err(HttpError::unexpected(&answer));
     };
+    for item in protected_items.iter().flatten() {
+        Box::pin(state.item_steps(call)?.await_protection(item)).await?;
+    }
     let detail = AuditDetail(names.join(", "));
     state.gateway.still_lags(&origin, deadline).await;
     let mut local = LocalParts::new(state, tenant);
@@ -136,6 +154,23 @@ pub(crate) fn run_doc() -> RouteDoc {
         .or(&[UNITS_ARE_NAMED])
 }
 
+/// Fills in the facts of a protected change, and returns its item. The ledger refuses an unknown
+/// item or region, and names the change.
+async fn read_protection(
+    state: &HttpState,
+    call: &HttpCall,
+    tenant: &str,
+    change: &mut ItemDelta,
+) -> Result<Option<Box<ItemView>>, HttpError> {
+    let name = ItemName { tenant: tenant.to_owned(), item: change.item.clone() };
+    let Some(item) = spread::read(state, call, &name).await? else { return Ok(None) };
+    let region = item.region_list.iter().find(|it| Some(&it.name) == change.region.as_ref());
+    if let Some(region) = region.filter(|_| !item.is_collapsed()) {
+        change.protect = Some(state.item_steps(call)?.protection_of(&item, region.ordinal).await?);
+    }
+    Ok(Some(item))
+}
+
 fn read(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<AdjustMany> {
     let reason = fields.required().text("reason", REASON_BYTES_MAX);
     let list = fields.required().list("changes")?;
@@ -157,5 +192,13 @@ fn read_change(change: &mut Fields<'_>) -> Option<ItemDelta> {
     if only_free && delta? > 0 {
         change.reject("only_free", ONLY_FREE_RULE);
     }
-    Some(ItemDelta { item: item?, delta: delta?, only_free })
+    let region = change.id("region");
+    if region.is_some() && delta.is_some_and(i64::is_negative) {
+        change.reject("region", "must be left out without a positive `delta`");
+    }
+    let protect = change.flag("protect").then(Protection::default);
+    if protect.is_some() && region.is_none() {
+        change.reject("protect", PROTECT_RULE);
+    }
+    Some(ItemDelta { item: item?, delta: delta?, only_free, region, protect })
 }

@@ -156,10 +156,14 @@ pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str
 }
 
 fn key_reused(field: String) -> ProblemBody {
-    let detail = format!(
-        "The key was already used with a different `{field}`. Repeat the first request unchanged, \
-         or use a fresh key for this one."
-    );
+    let advice = if field == "protect" {
+        "Its units are booked, and a fresh key would book them twice. To change the floor, PUT \
+         the item's layout."
+    } else {
+        "The first request stands: repeat it unchanged to get its answer. A fresh key acts in \
+         addition to it, so use one only for a further decision."
+    };
+    let detail = format!("The key was already used with a different `{field}`. {advice}");
     ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
 }
 

@@ -28,7 +28,7 @@ impl ItemSteps<'_> {
 
     /// Waits until the pledged units have left bucket 0. Until then their region could be told
     /// that it is sold out.
-    pub(super) async fn await_protection(&self, item: &ItemView) -> Result<(), ItemError> {
+    pub(crate) async fn await_protection(&self, item: &ItemView) -> Result<(), ItemError> {
         // Such an item has no pledge. Its units off sale are an excess, which no transfer ends.
         let is_on_one_shard = item.buckets.iter().all(|place| place.shard == item.home_shard());
         if item.is_collapsed() || is_on_one_shard {

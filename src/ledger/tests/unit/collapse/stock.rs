@@ -73,7 +73,12 @@ fn total_is_adjusted_by_one_command_before_and_after_a_count() {
         for change in [Change::Set { total: 9, if_revision }, Change::Lower(2)] {
             shop.accept(Command::Adjust(shop.adjust(change)));
         }
-        let changes = vec![ItemDelta { item: named("shoe").item, delta: -1, only_free: true }];
+        let changes = vec![ItemDelta {
+            item: named("shoe").item,
+            delta: -1,
+            only_free: true,
+            ..ItemDelta::default()
+        }];
         let (tenant, key, reason) = ("t".into(), "note".into(), "van".into());
         shop.accept(Command::AdjustMany(AdjustMany { tenant, key, reason, changes }));
         let item = shop.item("shoe");

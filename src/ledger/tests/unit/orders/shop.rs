@@ -259,6 +259,7 @@ impl OrderShop {
             item: item.into(),
             delta,
             only_free: delta < 0,
+            ..ItemDelta::default()
         };
         let changes = changes.iter().map(change).collect();
         AdjustMany { tenant: "t".into(), key: self.key(), reason: "van".into(), changes }
