@@ -12,7 +12,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::collapse::spread_note;
-use super::outline::{find_item, is_collapsed};
+use super::outline::{find_item, is_collapsed, is_on_one_shard};
 use super::{ItemArg, floors, mode, part_regions};
 use crate::CliError;
 use crate::output::advice::shell_quote;
@@ -216,7 +216,7 @@ async fn change(
     if regions.keys().any(|name| !layout.regions.contains_key(name))
         && let Ok(Some(found)) = find_item(client, item).await
     {
-        console.message(&format!("note: {}", spread_note(item, found.local_regions)));
+        console.message(&format!("note: {}", spread_note(item, is_on_one_shard(&found))));
         Box::pin(part_regions::warn(client, &found, console)).await;
     }
     for (name, was) in &layout.regions {

@@ -7,7 +7,7 @@ use holdfast_ledger::DEFAULT_REGION;
 use serde_json::Value;
 
 use super::ending::bundles_with;
-use super::outline::{decode_item, find_item};
+use super::outline::{decode_item, find_item, is_on_one_shard};
 use crate::output::Console;
 use crate::output::advice::shell_quote;
 use crate::output::format::listed;
@@ -39,11 +39,6 @@ pub(super) async fn warn(client: &Client, item: &ItemInfo, console: Console) {
     }
 }
 
-/// Returns whether a part can take the region of its bundle's line.
-fn is_on_home_shard(part: &ItemInfo) -> bool {
-    part.layout.buckets.iter().all(|bucket| bucket.shard == part.layout.home_shard)
-}
-
 /// Warns if buyers of other regions get a part from its default region.
 fn floor_warning(bundle: &ItemInfo, part: &ItemInfo) -> Option<String> {
     if part.regions.len() == 1 || part.collapsed {
@@ -53,7 +48,7 @@ fn floor_warning(bundle: &ItemInfo, part: &ItemInfo) -> Option<String> {
         "the bundle {:?} takes {:?} from its default region {:?}",
         bundle.item, part.item, part.default_region
     );
-    if !is_on_home_shard(part) {
+    if !is_on_one_shard(part) {
         return Some(format!(
             "{takes} for every buyer, and cannot sell the floors of its other regions. To sell \
              those, order the part as a line of its own with a region, or include an item that \
@@ -102,7 +97,7 @@ fn advice_to_add_regions(bundle: &ItemInfo, part: &ItemInfo) -> String {
 fn limit_warning(bundle: &ItemInfo, part: &ItemInfo) -> Option<String> {
     let is_shared = |name: &String| *name != part.default_region && part.regions.contains_key(name);
     let counts_by_region =
-        bundle.regions.len() > 1 && is_on_home_shard(part) && bundle.regions.keys().any(is_shared);
+        bundle.regions.len() > 1 && is_on_one_shard(part) && bundle.regions.keys().any(is_shared);
     (part.limit_per_buyer.is_some() && counts_by_region).then(|| {
         format!(
             "the limit per buyer of {:?} counts in each region of the bundle {:?}. For one limit \

@@ -31,7 +31,7 @@ pub(super) struct ShelfReading {
     pub(super) held: u64,
     /// Units that are sold and not shipped.
     pub(super) unshipped: u64,
-    /// False for an item with sections. Only [`read_current`] also sees a spread item.
+    /// False for an item with sections. Only [`read_current`] also sees one on several shards.
     pub(super) is_countable: bool,
 }
 

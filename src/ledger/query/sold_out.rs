@@ -1,6 +1,6 @@
 //! Lists the items that cannot be reserved, at once or in short steps.
 //!
-//! Only the home shard lists an item. It cannot determine alone whether an item of several buckets
+//! Only the home shard lists an item. It cannot determine alone whether an item on several shards
 //! is sold out, or whether a bundle's parts are.
 
 use super::catalog::STEP_NAMES;
@@ -47,15 +47,14 @@ impl Ledger {
     /// Returns `None` unless the item is at home here, and is empty, closed or paused.
     pub(super) fn sold_out_entry(&self, key: ItemRef, item: &StoredItem) -> Option<SoldOutItem> {
         item.record.home.as_ref()?;
-        let now = self.context.now.0;
         let closed = item.record.mode == Mode::Closed;
         let paused = if item.record.invariant_broken {
             Some(PauseReason::Invariant)
         } else {
             (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
         };
-        let empty = item.sells_from_one_bucket()
-            && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
+        let empty = (item.sells_from_one_bucket() || self.has_pool(key))
+            && self.buckets_of(key).all(|bucket| self.on_sale_with(bucket) == 0);
         (empty || closed || paused.is_some()).then(|| SoldOutItem {
             item: item.record.name.item.clone(),
             number: key.item,
@@ -64,7 +63,7 @@ impl Ledger {
             may_return: !closed
                 && (self.is_linked(key)
                     || item.is_collapsed()
-                    || self.buckets_of(key).any(|it| it.may_return(now))),
+                    || self.buckets_of(key).any(|bucket| self.may_return_to(bucket))),
         })
     }
 }

@@ -8,6 +8,7 @@ mod floors;
 mod kits;
 mod lasting;
 mod local;
+mod shelf;
 
 use serde_json::{Value, json};
 
@@ -33,6 +34,11 @@ pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
     local::choice_borrows_before_it_passes_over_an_item,
     local::limit_counts_in_each_region_and_a_part_across_all,
     local::orders_stay_editable_through_a_collapse,
+    shelf::cancellations_cover_a_counted_shortage_first,
+    shelf::item_that_was_counted_gets_regions_and_pre_orders,
+    shelf::late_payment_and_paid_change_get_a_unit_just_after_a_refusal,
+    shelf::order_borrows_for_two_regions_and_the_item_is_listed_as_sold_out,
+    shelf::write_offs_spare_the_floor_of_another_region,
     kits::part_takes_the_region_of_its_line_through_every_door,
     kits::late_and_recorded_payments_take_the_region,
     kits::stock_of_a_bundle_counts_the_floors_that_it_can_sell,

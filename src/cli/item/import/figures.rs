@@ -53,7 +53,7 @@ pub(super) async fn of_item(
     let total = row.total().unwrap_or(current);
     let sold = row.stock[2].unwrap_or(0);
     let mut notes = Vec::new();
-    // A spread item is never tracked, and reading its stock would need all its shards.
+    // An item on several shards is never tracked, and reading its stock would need them all.
     let may_change_shelf = total != current && !sells_on_several_shards(item);
     if disagreement(row, total, &StockRow::default()).is_some()
         || (total >= current && sold > 0)

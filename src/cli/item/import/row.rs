@@ -194,7 +194,7 @@ async fn obstacle(
             "it has several regions: use `holdfast item adjust --region`, or collapse it".into(),
         ));
     }
-    // A spread item is never tracked, and reading its stock would need all its shards.
+    // An item with several buckets in one region is never tracked, so a raise needs no read.
     if to == from || (to > from && buckets_of(current) != Some(1)) {
         return Ok(None);
     }
