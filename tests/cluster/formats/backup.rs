@@ -3,8 +3,9 @@
 //! `tests/formats/backup-v5` has a base and a log file of a cluster with two shards and every kind
 //! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
 //! build that had backups. `backup-v6` adds the records of `shop.rs`, `backup-v7` those of
-//! `after_sale.rs` and `orders.rs`, `backup-v8` those of `verdicts.rs`, and `backup-v10` those of
-//! `regions.rs`. Never regenerate them: users keep such files for years.
+//! `after_sale.rs` and `orders.rs`, `backup-v8` those of `verdicts.rs`, `backup-v10` those of
+//! `regions.rs`, and `backup-v11` those of `pools.rs`. Never regenerate them: users keep such files
+//! for years.
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once. The name
 //! `backup-v8-reopened` creates that of a restored cluster.
 
@@ -14,7 +15,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::{
-    add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, regions,
+    add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, pools, regions,
     rights, sales, shop, spread, start_sample, verdicts,
 };
 use crate::access::{call, id_of};
@@ -106,6 +107,7 @@ async fn make(name: &str) {
         Box::pin(orders::add_records(&fleet, round)).await;
         Box::pin(verdicts::add_records(&fleet, round)).await;
         Box::pin(regions::add_records(&fleet, round)).await;
+        Box::pin(pools::add_records(&fleet, round)).await;
         match round {
             0 => checkpoint(&fleet, SHARDS).await,
             1 => drop(exits(&fleet, "backup --to backup", 0)),
@@ -119,6 +121,7 @@ async fn make(name: &str) {
     later.extend(orders::note_reads(&fleet, ROUNDS, false).await);
     later.extend(verdicts::note_reads(&fleet).await);
     later.extend(regions::note_reads(&fleet, ROUNDS).await);
+    later.extend(pools::note_reads(&fleet, ROUNDS).await);
     reads.as_object_mut().expect("an object").extend(later);
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
@@ -173,8 +176,8 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     std::os::unix::fs::symlink(formats().join(REOPENED), fleet.dir().join("backup"))
         .expect("a link");
     exits(&fleet, "backup verify backup", 0);
-    for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8", "backup-v9", "backup-v10"] {
-        Box::pin(is_restored(name)).await;
+    for version in 5..=super::NEWEST {
+        Box::pin(is_restored(&format!("backup-v{version}"))).await;
     }
     Box::pin(spread::is_restored()).await;
 }

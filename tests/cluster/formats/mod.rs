@@ -13,6 +13,7 @@ mod changes;
 mod doors;
 mod history;
 pub(crate) mod orders;
+mod pools;
 mod regions;
 pub(crate) mod regroup;
 pub(crate) mod sales;
@@ -30,8 +31,8 @@ use serde_json::{Value, json};
 /// The newest schema version of this build.
 pub(crate) const NEWEST: u16 = 11;
 /// The data directories of one shard.
-pub(crate) const SAMPLES: [&str; 12] =
-    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9", "v10"];
+pub(crate) const SAMPLES: [&str; 13] =
+    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9", "v10", "v11"];
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -237,6 +238,10 @@ pub(crate) async fn make(name: &str) {
         if version >= 10 {
             Box::pin(regions::add_records(&fleet, round)).await;
         }
+        if version >= 11 {
+            Box::pin(pools::add_records(&fleet, round)).await;
+            Box::pin(pools::add_delivery(&fleet, round)).await;
+        }
         if round == 0 {
             purge_log(&fleet).await;
         }
@@ -246,24 +251,7 @@ pub(crate) async fn make(name: &str) {
         ask(&fleet, "/admin/v1/nodes", "k", &invited).await;
     }
     let sales = if version >= 5 { sales::read_back(&fleet).await } else { Value::Null };
-    if version >= 6 {
-        let noted = shop::note_reads(&fleet, 2, true).await;
-        reads.extend(noted.as_object().cloned().unwrap_or_default());
-    }
-    if version >= 7 {
-        reads.extend(after_sale::note_reads(&fleet, 2, true).await);
-        reads.extend(orders::note_reads(&fleet, 2, true).await);
-    }
-    if version >= 8 {
-        reads.extend(verdicts::note_reads(&fleet).await);
-        reads.extend(changes::note_reads(&fleet).await);
-    }
-    if version >= 9 {
-        reads.extend(billing::note_reads(&fleet).await);
-    }
-    if version >= 10 {
-        reads.extend(regions::note_reads(&fleet, 2).await);
-    }
+    reads.extend(note_reads(&fleet, version).await);
     fleet.terminate(1);
     fleet.wait_exit(1, SOON).await;
     let data = fleet.data_dir(1);
@@ -277,6 +265,33 @@ pub(crate) async fn make(name: &str) {
     fs::write(formats().join(format!("{name}.bin")), pack(&data)).expect("written");
     let text = serde_json::to_string_pretty(&report).expect("JSON") + "\n";
     fs::write(formats().join(format!("{name}.json")), text).expect("written");
+}
+
+/// Returns the reads of the records that [`make`] has written for a version.
+async fn note_reads(fleet: &Fleet, version: u16) -> serde_json::Map<String, Value> {
+    let mut reads = serde_json::Map::new();
+    if version >= 6 {
+        let noted = shop::note_reads(fleet, 2, true).await;
+        reads.extend(noted.as_object().cloned().unwrap_or_default());
+    }
+    if version >= 7 {
+        reads.extend(after_sale::note_reads(fleet, 2, true).await);
+        reads.extend(orders::note_reads(fleet, 2, true).await);
+    }
+    if version >= 8 {
+        reads.extend(verdicts::note_reads(fleet).await);
+        reads.extend(changes::note_reads(fleet).await);
+    }
+    if version >= 9 {
+        reads.extend(billing::note_reads(fleet).await);
+    }
+    if version >= 10 {
+        reads.extend(regions::note_reads(fleet, 2).await);
+    }
+    if version >= 11 {
+        reads.extend(pools::note_reads(fleet, 2).await);
+    }
+    reads
 }
 
 async fn purge_log(fleet: &Fleet) {
