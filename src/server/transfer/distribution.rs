@@ -116,7 +116,7 @@ impl<'a> StockMap<'a> {
             return None;
         }
         let mut receivers = Vec::from_iter(usable.iter().map(|it| (self.lack_of_share(it), *it)));
-        receivers.retain(|(lack, _)| *lack > 0);
+        receivers.retain(|(lack, level)| *lack > 0 && !self.awaits_floor_of_sibling(level));
         receivers.sort_by_key(|(lack, _)| Reverse(*lack));
         if receivers.is_empty() {
             return None;
@@ -147,6 +147,13 @@ impl<'a> StockMap<'a> {
         let own = self.levels.iter().filter(|level| level.region == region.ordinal);
         let kept = own.map(|level| self.expected_units(level).saturating_sub(level.lendable));
         kept.fold(region.floor, u64::saturating_sub)
+    }
+
+    /// Returns whether another bucket of the region has yet to get its floor. It would take those
+    /// units from this one, which is not owed them again.
+    fn awaits_floor_of_sibling(self, level: &Level) -> bool {
+        let lacks_floor = |region| self.lack_of_floor(region) > 0;
+        self.gap_to_floor(level) == 0 && self.region(level.region).is_some_and(lacks_floor)
     }
 
     /// Returns the units by which a bucket is below its share of the floor.

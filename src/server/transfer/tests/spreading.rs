@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::transfer::Balancer;
+use crate::transfer::distribution::StockMap;
 use crate::transfer::spreading::Spreading;
 
 impl Node {
@@ -102,6 +103,24 @@ fn moved_quota_reaches_any_bucket_however_often_it_moves() {
             assert_eq!(node.free(), [eu / 2, eu / 2, TOTAL - eu]);
             assert!(!node.has_moved_quotas());
         }
+    });
+}
+
+/// The first bucket later took its floor from the second, and the region stayed below its quota.
+#[test]
+fn second_bucket_gets_its_quota_only_after_the_first_has_the_floor() {
+    run(async {
+        let mut plan = Plan::default();
+        plan.limits.transit_percent_max = 100;
+        let node = Node::with(plan).await;
+        node.transfer(FIRST, ABROAD, TOTAL).await;
+        node.set_regions([(60, 10), (40, 0)]).await;
+        let home = node.shard(HOME).replica().read().ledger.distribution_of(node.layout.item());
+        let levels = [FIRST, SECOND, ABROAD].map(|bucket| node.level(bucket));
+        let stock = StockMap { home: &home.expect("the item"), levels: &levels, bound: TOTAL };
+        assert!(stock.next_move(|bucket| bucket != FIRST).is_none());
+        node.come_to_rest().await;
+        assert_eq!(node.free(), [30, 30, 40]);
     });
 }
 
