@@ -187,18 +187,20 @@ fn read(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<AdjustMa
 fn read_change(change: &mut Fields<'_>) -> Option<ItemDelta> {
     let item = change.required().id("item");
     let delta = change.required().delta("delta");
+    let only_free = change.boolean("only_free");
+    let region = change.id("region");
+    let protect = change.flag("protect").then(Protection::default);
+    let delta = delta?;
     // A move that takes more than its source has would make up the rest.
-    let only_free = change.boolean("only_free").unwrap_or(delta? < 0);
-    if only_free && delta? > 0 {
+    let only_free = only_free.unwrap_or(delta < 0);
+    if only_free && delta > 0 {
         change.reject("only_free", ONLY_FREE_RULE);
     }
-    let region = change.id("region");
-    if region.is_some() && delta.is_some_and(i64::is_negative) {
+    if region.is_some() && delta < 0 {
         change.reject("region", "must be left out without a positive `delta`");
     }
-    let protect = change.flag("protect").then(Protection::default);
     if protect.is_some() && region.is_none() {
         change.reject("protect", PROTECT_RULE);
     }
-    Some(ItemDelta { item: item?, delta: delta?, only_free, region, protect })
+    Some(ItemDelta { item: item?, delta, only_free, region, protect })
 }
