@@ -76,6 +76,33 @@ fn note_is_corrected_region_by_region() {
     });
 }
 
+/// A second correction took the same units out again.
+#[test]
+fn correction_without_the_flag_is_not_advised_again_with_it() {
+    with_node(|url| {
+        create(url);
+        receive(url, "item,qty,region\nx,20,us\n", "1 --regions", 0);
+        let corrected = "item,qty,region\nx,10,us\n";
+        follow(url, &receive(url, corrected, "1", 1));
+        let again = receive(url, corrected, "1 --regions", 1);
+        says(&again, &["but -10 without a region", "without --regions"]);
+        assert!(!again.contains("item adjust"), "{again}");
+        assert_eq!(plans(url)[0], 40);
+    });
+}
+
+#[test]
+fn removal_that_concerns_a_floor_says_so() {
+    with_node(|url| {
+        create(url);
+        receive(url, "item,qty,region,protect\nx,100,us,yes\n", "1 --regions", 0);
+        let advice = receive(url, "item,qty,region,protect\nx,10,us,yes\n", "1 --regions", 1);
+        says(&advice, &[r#"First lower the floor of "us" by 90"#]);
+        run(url, "item create y --total 0", 0);
+        says(&text(url, "item move x y --quantity 120", 0), &["have fallen for good"]);
+    });
+}
+
 #[test]
 fn note_for_two_regions_first_covers_a_shortage() {
     with_node(|url| {
@@ -129,7 +156,7 @@ fn mistake_in_a_region_refuses_the_note_and_its_dry_run() {
 
         run(url, "item create y --total 0", 0);
         let plain = "item,qty,region,protect\ny,1,us,yes\ny,2,eu,\n";
-        says(&receive(url, plain, "1 --regions", 0), &["have no regions", "received 3 units"]);
+        says(&receive(url, plain, "1 --regions", 0), &["no regions", "received 3 units"]);
         says(&receive(url, plain, "1 --regions", 0), &["already received"]);
     });
 }
@@ -190,5 +217,7 @@ fn repeat_after_restore(stock: &str, sold: u64) {
     let _node = DevNode::start(&mut serve);
     says(&text(url, deliver, 0), &[r#"the floor of "us" is now 20"#, "after a restore"]);
     assert_eq!(plans(url), before, "{stock}");
+    // The restore refuses a sale that only another floor could serve.
+    text(url, &format!("sales record --from {dir}/paid.csv"), 0);
     assert_eq!(run(url, "item regions x", 0)["us"]["sold"], sold);
 }

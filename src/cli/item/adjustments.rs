@@ -208,7 +208,7 @@ const UNMARKED_SHORTAGE: &str = "the item is short, and no missing unit sells ag
     has";
 
 /// Names the consequences of missing units that the item's figures do not show.
-fn note_losses(item: &ItemInfo, may_have_lowered: bool, console: Console) {
+pub(super) fn note_losses(item: &ItemInfo, may_have_lowered: bool, console: Console) {
     if item.collapsed && !is_on_one_shard(item) && item.short > Some(0) {
         print_note(UNMARKED_SHORTAGE, console);
     }

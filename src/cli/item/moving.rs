@@ -4,7 +4,9 @@ use clap::Args;
 use holdfast_client::{CallError, Client, JointAdjustment, Problem};
 use serde_json::json;
 
+use super::adjustments::note_losses;
 use super::includes::unchanged_parts;
+use super::outline::find_item;
 use crate::CliError;
 use crate::output::{Console, list_in, rows};
 use crate::parse::quantity;
@@ -48,6 +50,8 @@ impl MoveItemArgs {
         }
         if moved.replayed {
             console.message("(already done: nothing was changed now)");
+        } else if let Ok(Some(source)) = find_item(client, &self.from).await {
+            note_losses(&source, true, console);
         }
         Ok(())
     }

@@ -51,8 +51,10 @@ fn raise_floor(layout: &ItemLayout, name: &str, units: u64) -> Option<String> {
     let floor = wanted - lacking;
     let kept = floor.checked_sub(covered).filter(|kept| *kept > 0)?;
     Some(format!(
-        "To keep {} for {name:?} without booking any, run: holdfast item regions {} --set \
+        "The floor is {}. Unless you have already raised it for this delivery, keep {} for \
+         {name:?} without booking any, and run: holdfast item regions {} --set \
          {}={}:{floor}{others} --if-match {}",
+        own.floor,
         counted(kept as usize, "more unit"),
         shell_quote(&layout.item),
         shell_quote(name),

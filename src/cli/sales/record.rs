@@ -225,8 +225,8 @@ async fn warn_of_floors(
         if found.regions.len() > 1 && found.regions.values().any(|region| region.floor > 0) {
             console.message(&format!(
                 "warning: a sale of {item:?} cannot take the units of another region's floor. If \
-                 its row lacks units, lower the floors with `holdfast item regions`, and repeat \
-                 this command"
+                 its row lacks units, repeat the lost deliveries, or else lower the floors with \
+                 `holdfast item regions`. Then repeat this command"
             ));
         }
     }

@@ -31,7 +31,7 @@ const PAGE_MS: u64 = 30 * 86_400_000;
 /// The fewest adjustments of a page.
 const PAGE_MIN: u64 = 32;
 /// The advice for units that were booked, but not for their row's region.
-const MISPLACED: &str = "Do not receive those units again: `holdfast item regions ITEM --set …` \
+const MISPLACED: &str = "Do not book those units again: `holdfast item regions ITEM --set …` \
     gives their quota and floor to the right region. To compare or --complete only each item's \
     sum, repeat the command without --regions";
 
@@ -220,6 +220,8 @@ impl<'a> DeliveryHistory<'a> {
                 continue;
             } else if let Some(surplus) = self.surplus_of(item, trace).filter(|_| rest > 0) {
                 (format!("{got}, but {surplus}"), MISPLACED.to_owned())
+            } else if let Some(removed) = removals_of(trace) {
+                (format!("{got}, but {removed}"), MISPLACED.to_owned())
             } else if at.is_none() || (completes && rest > 0 && trace.horizon.is_none()) {
                 missing.push((trace.bookings, DeliveryRow { units: rest, ..(*row).clone() }));
                 continue;
@@ -259,10 +261,7 @@ impl<'a> DeliveryHistory<'a> {
         for (region, units) in trace.units.iter().filter(|(_, units)| **units > 0) {
             let own = self.rows.iter().find(|(row, _)| row.item == item && row.region == *region);
             if *units > own.map_or(0, |(row, _)| row.units) {
-                surplus.push(match region {
-                    Some(region) => format!("{units} in {region:?}"),
-                    None => format!("{units} without a region"),
-                });
+                surplus.push(booked_in(region.as_deref(), *units));
             }
         }
         (!surplus.is_empty()).then(|| listed(surplus))
@@ -273,13 +272,37 @@ impl<'a> DeliveryHistory<'a> {
         let region = row.region.as_ref().map(|it| format!(" --region {}", shell_quote(it)));
         let region = region.unwrap_or_default();
         let protect = if row.protect && units > 0 { " --protect" } else { "" };
+        let mut advice = String::new();
+        if let Some(name) = row.region.as_ref().filter(|_| row.protect && units < 0) {
+            advice = format!(
+                "First lower the floor of {name:?} by {}, with `holdfast item regions {} --set …`. \
+                 It would otherwise keep units of the other regions. ",
+                units.unsigned_abs(),
+                shell_quote(&row.item)
+            );
+        }
         format!(
-            "If this is the same delivery and the item's stock is wrong, run: holdfast item adjust \
-             {} --delta {units}{region}{protect} --reason {} --key {}",
+            "{advice}If this is the same delivery and the item's stock is wrong, run: holdfast \
+             item adjust {} --delta {units}{region}{protect} --reason {} --key {}",
             shell_quote(&row.item),
             shell_quote(self.reason),
             self.key(trace.bookings)
         )
+    }
+}
+
+/// Describes the corrections that took more units from a region than the note gave it. They were
+/// meant for another region, which must not lose those units again.
+fn removals_of(trace: &DeliveryTrace) -> Option<String> {
+    let negative = trace.units.iter().filter(|(_, units)| **units < 0 && trace.units.len() > 1);
+    let removals = Vec::from_iter(negative.map(|(at, units)| booked_in(at.as_deref(), *units)));
+    (!removals.is_empty()).then(|| listed(removals))
+}
+
+fn booked_in(region: Option<&str>, units: i64) -> String {
+    match region {
+        Some(region) => format!("{units} in {region:?}"),
+        None => format!("{units} without a region"),
     }
 }
 

@@ -64,7 +64,9 @@ pub(super) async fn resolve(
     }
     refuse_for(&mistakes)?;
     let names = listed(without_regions.iter().map(|name| excerpt(name)));
-    let remark = format!("these items have no regions, so any buyer can get their units: {names}");
+    let remark = format!(
+        "these items have no regions, or are collapsed, so any buyer can get their units: {names}"
+    );
     Ok((resolved, Some(remark).filter(|_| !without_regions.is_empty())))
 }
 

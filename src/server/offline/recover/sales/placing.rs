@@ -11,15 +11,15 @@ use holdfast_ledger::{
 };
 
 use super::history::recall_for;
-use super::room::Claim;
-use super::unpaid::UnpaidHolds;
+use super::room::RoomRequest;
+use super::unpaid::UnpaidBaskets;
 use super::{decide, describe_refusal, find_item};
 
 pub(super) struct SalePlacer<'a> {
     pub(super) ledgers: &'a mut [Ledger],
     pub(super) filed: &'a FetchedRows,
     /// The unpaid holds of each item that has lacked units.
-    pub(super) unpaid: BTreeMap<ItemRef, UnpaidHolds>,
+    pub(super) unpaid: BTreeMap<ItemRef, UnpaidBaskets>,
     /// For each item, the units of the sales that follow the present one.
     pub(super) later_units: BTreeMap<ItemName, u64>,
     /// The ids of the unpaid holds and carts that were released to make room.
@@ -90,12 +90,13 @@ impl<'a> SalePlacer<'a> {
     }
 
     /// Explains a refusal. For a seat it names the other buyer, whom the operator has to call.
-    pub(super) fn explain(&self, refusal: Refusal, claim: &Claim) -> String {
-        let Claim { name, shard, .. } = claim;
+    pub(super) fn explain(&self, refusal: Refusal, claim: &RoomRequest) -> String {
+        let RoomRequest { name, shard, .. } = claim;
         let is_dry = matches!(refusal, Refusal::InsufficientStock { .. } | Refusal::SoldOut { .. });
         if is_dry && self.has_floors(name) {
             return "its region cannot get so many units. Other regions' floors may keep them: \
-                    lower those with `holdfast item regions`, and record the sale again"
+                    repeat the lost deliveries, or else lower those floors with `holdfast item \
+                    regions`, and record the sale again"
                 .to_owned();
         }
         let Refusal::UnitsTaken { units, .. } = &refusal else { return describe_refusal(refusal) };

@@ -13,13 +13,13 @@ use holdfast_ledger::{
 
 use super::decide;
 use super::placing::SalePlacer;
-use super::supply::{BucketUnits, Supply};
-use super::unpaid::{Basket, UnpaidHolds};
+use super::supply::{BucketUnits, SaleSupply};
+use super::unpaid::{Basket, UnpaidBaskets};
 use crate::offline::recover::pause::{apply_command, referred};
 use crate::offline::recover::transfers;
 
 /// One placement of a purchase, and the bucket that decides it.
-pub(super) struct Claim {
+pub(super) struct RoomRequest {
     pub(super) name: ItemName,
     pub(super) shard: ShardId,
     /// The hold or cart whose units are deducted from the claim already.
@@ -40,7 +40,7 @@ pub(super) struct NoRoom {
 
 impl SalePlacer<'_> {
     /// Locates a placement. `command` is that placement or its probe.
-    pub(super) fn claim(&self, place: &Place, command: Command) -> Result<Claim, String> {
+    pub(super) fn claim(&self, place: &Place, command: Command) -> Result<RoomRequest, String> {
         let (item, owner) = self.owner(&place.borrowed().key_scope().owned())?;
         let (shard, command) = referred(self.ledgers, &command).unwrap_or((owner.shard, command));
         let ledger = &self.ledgers[usize::from(shard.0)];
@@ -51,7 +51,7 @@ impl SalePlacer<'_> {
         } else {
             place.quantity.saturating_sub(ledger.given_back(place.borrowed()).units)
         };
-        Ok(Claim {
+        Ok(RoomRequest {
             name: place.name.clone(),
             shard,
             credited: place.options.predecessor(),
@@ -63,7 +63,7 @@ impl SalePlacer<'_> {
     }
 
     /// Frees units until all claims would succeed, if possible without a deficit.
-    pub(super) fn make_room(&mut self, claims: &[Claim]) -> Result<(), NoRoom> {
+    pub(super) fn make_room(&mut self, claims: &[RoomRequest]) -> Result<(), NoRoom> {
         for (number, claim) in claims.iter().enumerate() {
             if let Some(refusal) = self.refusal_of(claim)
                 && !self.may_fit(claim, claims, &refusal)
@@ -83,14 +83,14 @@ impl SalePlacer<'_> {
         Ok(())
     }
 
-    fn refusal_of(&self, claim: &Claim) -> Option<Refusal> {
+    fn refusal_of(&self, claim: &RoomRequest) -> Option<Refusal> {
         let precheck = self.ledgers[usize::from(claim.shard.0)].precheck(&claim.command);
         let Precheck::Answer(Answer::Refused(refusal)) = precheck else { return None };
         Some(refusal)
     }
 
     /// Returns whether transfers and releases can end the refusal of one of `claims`.
-    fn may_fit(&mut self, claim: &Claim, claims: &[Claim], refusal: &Refusal) -> bool {
+    fn may_fit(&mut self, claim: &RoomRequest, claims: &[RoomRequest], refusal: &Refusal) -> bool {
         use Refusal::{InsufficientStock, SoldOut, SoldOutWithList};
         if let Refusal::UnitsTaken { may_return, .. } = refusal {
             return *may_return;
@@ -100,7 +100,7 @@ impl SalePlacer<'_> {
     }
 
     /// Releases the holds that have a claim's seats.
-    fn free_seats(&mut self, claim: &Claim) {
+    fn free_seats(&mut self, claim: &RoomRequest) {
         while let Some(Refusal::UnitsTaken { units, may_return: true }) = self.refusal_of(claim) {
             let before = self.released.len();
             for seat in &units {
@@ -116,7 +116,7 @@ impl SalePlacer<'_> {
     }
 
     /// Releases the holds that the `needs` on a claim's item call for, and fetches the free units.
-    fn free_units(&mut self, claim: &Claim, needs: &BucketUnits) {
+    fn free_units(&mut self, claim: &RoomRequest, needs: &BucketUnits) {
         while let Some(baskets) = self.choose_baskets(claim, needs)
             && !baskets.is_empty()
         {
@@ -133,7 +133,7 @@ impl SalePlacer<'_> {
     }
 
     /// Returns the baskets that must give way, or `None` if the units would still be too few.
-    fn choose_baskets(&mut self, claim: &Claim, needs: &BucketUnits) -> Option<Vec<Basket>> {
+    fn choose_baskets(&mut self, claim: &RoomRequest, needs: &BucketUnits) -> Option<Vec<Basket>> {
         let supply = self.supply(claim, needs);
         if supply.shortfall(&BucketUnits::new()) == 0 {
             return Some(Vec::new());
@@ -142,14 +142,14 @@ impl SalePlacer<'_> {
             return None;
         }
         let later_units = self.later_units.get(&claim.name).copied().unwrap_or(0);
-        let list = || UnpaidHolds::list(self.ledgers, &claim.name);
+        let list = || UnpaidBaskets::list(self.ledgers, &claim.name);
         let unpaid = self.unpaid.entry(claim.item).or_insert_with(list);
         unpaid.choose(self.ledgers, &supply, later_units, claim.credited)
     }
 
-    fn supply<'a>(&self, claim: &Claim, needs: &'a BucketUnits) -> Supply<'a> {
+    fn supply<'a>(&self, claim: &RoomRequest, needs: &'a BucketUnits) -> SaleSupply<'a> {
         let deficit_on = |ledger: &Ledger| ledger.deficit_of(claim.item);
-        Supply {
+        SaleSupply {
             levels: transfers::levels_of(self.ledgers, claim.item),
             needs,
             deficit: self.ledgers.iter().map(deficit_on).sum(),
@@ -157,11 +157,11 @@ impl SalePlacer<'_> {
         }
     }
 
-    fn is_pooled(&self, claim: &Claim) -> bool {
+    fn is_pooled(&self, claim: &RoomRequest) -> bool {
         self.ledgers[usize::from(claim.shard.0)].is_pooled(claim.name.borrowed())
     }
 
-    fn release_basket(&mut self, claim: &Claim, basket: Basket) {
+    fn release_basket(&mut self, claim: &RoomRequest, basket: Basket) {
         if let Some(unpaid) = self.unpaid.get_mut(&claim.item) {
             unpaid.remove(basket);
         }
@@ -189,7 +189,7 @@ impl SalePlacer<'_> {
 }
 
 /// Sums the units that claims need from the buckets of one item.
-fn needs_on(item: ItemRef, claims: &[Claim]) -> BucketUnits {
+fn needs_on(item: ItemRef, claims: &[RoomRequest]) -> BucketUnits {
     let mut needs = BucketUnits::new();
     for claim in claims.iter().filter(|claim| claim.item == item && claim.units > 0) {
         *needs.entry(claim.bucket).or_default() += claim.units;

@@ -12,7 +12,7 @@ use holdfast_ledger::{BucketId, Level, RegionOrdinal};
 pub(super) type BucketUnits = BTreeMap<BucketId, u64>;
 
 /// An item's stock, and the units that one purchase needs of it.
-pub(super) struct Supply<'a> {
+pub(super) struct SaleSupply<'a> {
     pub(super) levels: Vec<Level>,
     pub(super) needs: &'a BucketUnits,
     /// The units that must come back before any is free.
@@ -21,7 +21,7 @@ pub(super) struct Supply<'a> {
     pub(super) fills_floors: bool,
 }
 
-impl Supply<'_> {
+impl SaleSupply<'_> {
     /// Returns the units that must still become free after holds have `freed` these.
     pub(super) fn shortfall(&self, freed: &BucketUnits) -> u64 {
         let needed: u64 = self.needs.values().sum();

@@ -10,7 +10,7 @@ use holdfast_ledger::shop::paid::Shards::Offline;
 use holdfast_ledger::shop::paid::{cart_id, hold_by_id};
 use holdfast_ledger::{BucketId, Found, HoldId, HoldState, ItemName, Ledger, Query};
 
-use super::supply::{BucketUnits, Supply};
+use super::supply::{BucketUnits, SaleSupply};
 
 /// The holds that one query lists.
 const PAGE_HOLDS: u32 = 1_000;
@@ -26,13 +26,13 @@ pub(super) struct Basket {
 }
 
 /// The unpaid holds of one item. They are listed once, because a recovery adds none.
-pub(super) struct UnpaidHolds {
+pub(super) struct UnpaidBaskets {
     tenant: String,
     buckets: BTreeMap<BucketId, BTreeSet<Basket>>,
 }
 
-impl UnpaidHolds {
-    pub(super) fn list(ledgers: &[Ledger], name: &ItemName) -> UnpaidHolds {
+impl UnpaidBaskets {
+    pub(super) fn list(ledgers: &[Ledger], name: &ItemName) -> UnpaidBaskets {
         let mut baskets: BTreeMap<(BucketId, HoldId), Basket> = BTreeMap::new();
         for ledger in ledgers {
             let mut after = None;
@@ -52,7 +52,7 @@ impl UnpaidHolds {
                 after = holds.last().map(|hold| hold.id);
             }
         }
-        let mut unpaid = UnpaidHolds { tenant: name.tenant.clone(), buckets: BTreeMap::new() };
+        let mut unpaid = UnpaidBaskets { tenant: name.tenant.clone(), buckets: BTreeMap::new() };
         unpaid.put_back(baskets.into_values());
         unpaid
     }
@@ -64,7 +64,7 @@ impl UnpaidHolds {
     pub(super) fn choose(
         &mut self,
         ledgers: &[Ledger],
-        supply: &Supply<'_>,
+        supply: &SaleSupply<'_>,
         later_units: u64,
         credited: Option<HoldId>,
     ) -> Option<Vec<Basket>> {
@@ -96,7 +96,7 @@ impl UnpaidHolds {
     /// Takes out the basket that gives the most of `wanted` units, and among those the smallest.
     fn take_best(
         &mut self,
-        supply: &Supply<'_>,
+        supply: &SaleSupply<'_>,
         freed: &BucketUnits,
         wanted: u64,
     ) -> Option<Basket> {
@@ -127,7 +127,7 @@ impl UnpaidHolds {
 /// Drops each basket without which the rest suffice, such as one that only fills a floor.
 fn without_needless(
     chosen: Vec<Basket>,
-    supply: &Supply<'_>,
+    supply: &SaleSupply<'_>,
     mut freed: BucketUnits,
 ) -> Vec<Basket> {
     let mut needed = Vec::new();
