@@ -7,7 +7,7 @@ use crate::dev::{DevNode, dev};
 use crate::endings::stderr;
 use crate::import::{export, import};
 use crate::scripted::{Scripted, Step, json as answer, problem};
-use crate::with_ledger::{holdfast, json as run, shop};
+use crate::with_ledger::{holdfast, json as run, shop, shop_with_distant_regions};
 
 const CREATE: &str = "item create x --total 40 --region eu=20:5 --region us=20:7";
 
@@ -110,7 +110,7 @@ fn edit_change_and_exchange_keep_the_buyers_region() {
 
 #[test]
 fn spreading_and_its_refusals_name_the_collapse() {
-    let url = shop();
+    let url = shop_with_distant_regions();
     assert!(stderr(&url, CREATE, 0).contains("`holdfast item collapse x`"));
     assert_eq!(stderr(&url, "item create y --total 9", 0), "");
     assert!(stderr(&url, "item collapse y", 0).contains("nothing was changed"));
@@ -126,6 +126,8 @@ fn spreading_and_its_refusals_name_the_collapse() {
     ] {
         assert!(stderr(&url, line, 1).contains("collapse"), "{line}");
     }
+    let count = "item count x --on-hand 9 --shipped 0 --if-match 1";
+    assert!(stderr(&url, count, 1).contains("cluster upgrade"));
 }
 
 #[test]

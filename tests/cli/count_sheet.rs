@@ -118,20 +118,20 @@ fn stale_unknown_and_uncountable_rows_are_listed_and_the_others_are_counted() {
     let url = shop();
     import(&url, &[], "item,total\na,5\nb,5\nc,5\nhall,0", 0);
     run(&url, "item sections hall --file examples/hall.json", 0);
-    run(&url, "item create spread --total 4 --region eu=2 --region us=2", 0);
-    let sheet = sheet_with(&url, &["4", "4", "4"]).replace("\"c\",4,0", "c,4,7");
-    assert_eq!(sheet.lines().count(), 4, "{sheet}");
-    let sheet = sheet + "gone,1,0,1\nhall,1,0,1\nspread,1,0,1\n";
+    run(&url, "item create local --total 4 --region eu=2 --region us=2", 0);
+    let sheet = sheet_with(&url, &["4", "4", "4", "3"]).replace("\"c\",4,0", "c,4,7");
+    assert_eq!(sheet.lines().count(), 5, "{sheet}");
+    let sheet = sheet + "gone,1,0,1\nhall,1,0,1\n";
     run(&url, "item adjust a --delta 20", 0);
     for flags in [&["--count", "--dry-run"], COUNT] {
         let report = import(&url, flags, &sheet, 1);
         let rows = report["rows"].as_array().expect("a list");
         let outcomes: Vec<_> = rows.iter().map(|row| &row["outcome"]).collect();
-        assert_eq!(outcomes, ["stale", "counted", "refused", "unknown", "refused", "refused"]);
+        assert_eq!(outcomes, ["stale", "counted", "refused", "counted", "unknown", "refused"]);
         assert!(cause(&report).contains("Export a new sheet"), "{report}");
     }
-    let available = ["a", "b", "c"].map(|item| stock(&url, item)["available"].clone());
-    assert_eq!(available, [25, 4, 5]);
+    let available = ["a", "b", "c", "local"].map(|item| stock(&url, item)["available"].clone());
+    assert_eq!(available, [25, 4, 5, 3]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::scripted::{self, Scripted};
-use crate::with_ledger::{holdfast, json, shop};
+use crate::with_ledger::{holdfast, json, shop_with_distant_regions};
 
 #[test]
 fn cluster_init_does_not_take_a_loading_node_for_an_empty_one() {
@@ -28,7 +28,7 @@ fn cluster_init_does_not_take_a_loading_node_for_an_empty_one() {
 
 #[test]
 fn advice_for_a_total_below_the_quotas_does_not_depend_on_the_message() {
-    let (url, line) = (shop(), "item adjust x --delta -1");
+    let (url, line) = (shop_with_distant_regions(), "item adjust x --delta -1");
     let item = json(&url, "item create x --total 10 --region eu=6 --region us=4", 0);
     let mut problem = json(&url, line, 1)["problem"].take();
     problem["detail"] = json!("Other words.");

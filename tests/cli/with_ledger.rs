@@ -5,13 +5,24 @@ use std::net::TcpListener;
 use std::process::{Command, Output};
 
 use holdfast::server::http::{Connections, HttpState, Limits, router, serve};
+use holdfast::server::ledger::SchemaVersion;
 use serde_json::Value;
 
 use crate::node::LedgerBackend;
 
 /// Serves a fresh ledger and returns its URL.
 pub(crate) fn shop() -> String {
+    shop_of_version(SchemaVersion::NEWEST)
+}
+
+/// As [`shop`], in a schema version in which the regions of the only shard act like distant ones.
+pub(crate) fn shop_with_distant_regions() -> String {
+    shop_of_version(SchemaVersion(10))
+}
+
+fn shop_of_version(version: SchemaVersion) -> String {
     let node = LedgerBackend::new();
+    node.set_status(|status| status.schema.active = version);
     // The commands would also call the other members.
     node.set_status(|status| status.members.clear());
     let http_state = HttpState::of_node(node, Limits::default());

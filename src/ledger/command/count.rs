@@ -77,10 +77,11 @@ impl Handler for Count {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         let bucket = ledger.live_bucket(first_bucket(key))?;
         let field = if report.counted.is_some() { "on_hand" } else { "allowance" };
-        let rule = if ledger.follows(Rule::LocalBucketsArePooled) {
-            "needs an item on one shard: use `delta` or `set_total`, or collapse the item"
+        let rule = if ledger.has_local_regions(item) {
+            "needs schema version 11 on local regions: run `holdfast cluster upgrade`. A collapse \
+             would allow it too, but ends the floors"
         } else {
-            "needs an item of one bucket: use `delta` or `set_total`, or collapse the item"
+            "needs an item on one shard: use `delta` or `set_total`, or collapse the item"
         };
         require(item.has_only(bucket) || item.is_collapsed() || bucket.is_pooled, field, rule)?;
         require(bucket.hall.is_none(), field, "needs an item without sections: block units")?;

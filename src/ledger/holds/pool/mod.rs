@@ -8,7 +8,7 @@
 //! | step | file |
 //! |---|---|
 //! | 1. The check plans all lines on a [`Pool`], and moves nothing. | `check.rs` |
-//! | 2. A bucket that lacks planned units borrows them, by all three steps of a transfer. | `loans.rs` |
+//! | 2. A bucket borrows the units that it lacks, by all steps of a transfer. | `loans.rs` |
 //! | 3. After the command, free units cover a shortage, and then fill the floors. | `balance.rs` |
 //!
 //! So between two commands no unit is in transit or pledged, and no floor lacks a unit that another
@@ -67,15 +67,20 @@ impl Ledger {
         Pool::of(shares.collect())
     }
 
-    /// Derives [`Bucket::is_pooled`] for an item whose layout may have changed.
-    pub(crate) fn mark_pool(&mut self, key: ItemRef) {
-        let Some(record) = self.items.get(&key).map(|item| &item.record) else { return };
+    /// Returns whether an item has the layout of a pool, whatever the rules.
+    pub(crate) fn has_local_regions(&self, item: &StoredItem) -> bool {
+        let record = &item.record;
         let buckets = record.layout.len();
-        let is_pooled = self.follows(Rule::LocalBucketsArePooled)
-            && record.home.is_some()
+        record.home.is_some()
             && buckets > 1
             && buckets == record.regions.len()
-            && record.layout.iter().all(|place| place.shard == self.context.shard);
+            && record.layout.iter().all(|place| place.shard == self.context.shard)
+    }
+
+    /// Derives [`Bucket::is_pooled`] for an item whose layout may have changed.
+    pub(crate) fn mark_pool(&mut self, key: ItemRef) {
+        let Some(item) = self.items.get(&key) else { return };
+        let is_pooled = self.follows(Rule::LocalBucketsArePooled) && self.has_local_regions(item);
         for bucket in self.buckets.of_item_mut(key) {
             bucket.is_pooled = is_pooled;
         }
