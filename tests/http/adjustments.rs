@@ -191,13 +191,8 @@ async fn deficit_stays_off_sale_and_fixes_the_item_until_a_delivery_pays_it() {
     let set_total = async |item: &Value| {
         adjust(&shop, "t", json!({"set_total": 9, "revision": item["revision"]})).await
     };
-    let tag = item["revision"].to_string();
-    let regions = r#"{"regions": {"default": {"quota": 5}, "eu": {"quota": 0}}}"#;
-    let layout =
-        shop.call("PUT", "/v1/items/mug/layout", &[JSON, ("If-Match", &tag)], regions).await;
-    for refused in [set_total(&item).await, layout] {
-        assert!(refused.status == 422 && refused.text.contains("deficit of 2"), "{}", refused.text);
-    }
+    let refused = set_total(&item).await;
+    assert!(refused.status == 422 && refused.text.contains("deficit of 2"), "{}", refused.text);
     let rows = r#"{"rows": [{"numbers": [1, 4]}]}"#;
     assert_eq!(shop.call("PUT", "/v1/items/mug/sections/A", &[JSON], rows).await.status, 422);
     let item = adjust(&shop, "d2", delta(3)).await.json();
@@ -268,4 +263,18 @@ async fn final_refusal_ends_its_key_at_every_door_and_changes_nothing() {
     for door in doors {
         assert_eq!(send(door, "old", true).await, json!(["/problems/cluster-refused", null]));
     }
+}
+
+#[tokio::test]
+async fn deficit_stays_off_sale_in_a_new_local_region() {
+    let (shop, sale) = with_deficit().await;
+    let regions = r#"{"regions": {"default": {"quota": 5}, "eu": {"quota": 0}}}"#;
+    let layout =
+        shop.call("PUT", "/v1/items/mug/layout", &[JSON, ("If-Match", "*")], regions).await;
+    assert_eq!(layout.status, 200, "{layout:?}");
+    shop.post(&format!("{sale}/return"), "r", r#"{"quantity": 3}"#).await;
+    let european = r#"{"quantity": 1, "region": "eu"}"#;
+    assert_eq!(shop.place("mug", "k", european).await.slug(), "sold-out");
+    adjust(&shop, "d", delta(1)).await;
+    shop.placed("mug", "k", european).await;
 }

@@ -651,7 +651,7 @@ async fn a_read_without_an_answer_is_late_and_never_of_unknown_outcome() {
 /// therefore not claim that nothing was taken.
 #[tokio::test]
 async fn a_change_that_has_begun_is_never_reported_as_not_taken() {
-    let shop = Shop::new();
+    let shop = Shop::with_distant_regions();
     let two = r#"{"total":10,"regions":{"eu":{"quota":6},"us":{"quota":4}}}"#;
     assert_eq!(shop.put("shirt", two).await.status, StatusCode::CREATED);
     let before = shop.backend.entries();

@@ -90,7 +90,7 @@ async fn shortage_is_retryable_only_if_ending_holds_can_cover_it() {
 
 #[tokio::test]
 async fn floor_of_another_region_does_not_make_a_shortage_retryable() {
-    let shop = Shop::new();
+    let shop = Shop::with_distant_regions();
     let regions = json!({"eu": {"quota": 6, "floor": 4}, "us": {"quota": 4}});
     shop.put("gig", &json!({"total": 10, "regions": regions}).to_string()).await;
     for (quantity, retryable) in [(6, true), (7, false)] {

@@ -95,6 +95,7 @@ async fn error_names_the_field_that_was_sent_and_no_neighbour() {
         let read = shop.put(path, body).await;
         assert!(read.text.contains(&format!("\"detail\":\"{start}")), "{read:?}");
     }
+    let shop = Shop::with_distant_regions();
     let regions = r#"{"total":9,"regions":{"eu":{"quota":5},"us":{"quota":4}}}"#;
     let made = shop.put("tour", regions).await;
     let headers =

@@ -4,8 +4,8 @@
 //! A *final* change stores its refusal. The receipt has no room for the cause, so a repeat shows
 //! the present one.
 //!
-//! A line at a dry bucket that has no pool must borrow first. Its refusal is stored only once the node repeats the
-//! change with the finding that no other bucket can help.
+//! A line at a dry bucket that has no pool must borrow first. Its refusal is stored only once the
+//! node repeats the change with the finding that no other bucket can help.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -2,7 +2,7 @@
 //!
 //! A floor counts held and sold units, so the region's floor rises to the units that it has taken,
 //! or to its old floor if that is more, plus the new ones. The new units are pledged to the
-//! region's first bucket (`stock/pledge.rs`), which is granted the floor. A pool moves them at once.
+//! region's first bucket (`stock/pledge.rs`), which is granted the floor. A pool needs no pledge.
 //!
 //! A region that has borrowed may need more quota than the delivery brings. It gets that from the
 //! quotas above the other regions' floors, which it has in effect sold already.

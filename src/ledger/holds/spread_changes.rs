@@ -20,7 +20,8 @@ pub struct SpreadChanges {
 }
 
 impl SpreadChanges {
-    /// Notes a changed bucket, unless the ledger balances it. Call this before the running totals count it.
+    /// Notes a changed bucket, unless the ledger balances it. Call this before the running totals
+    /// count it.
     pub(crate) fn note_bucket(&mut self, bucket: &Bucket, item: &StoredItem) {
         if !item.sells_from_one_bucket() && !bucket.is_pooled {
             self.buckets.entry(bucket.key).or_default().get_or_insert(bucket.counted_given());

@@ -15,7 +15,7 @@ use holdfast_ledger::{
 use super::dry_change::as_exhausted;
 use super::evidence::Evidence;
 use super::exchange::StockExchange;
-use super::waiters::{Arrival, WaiterNotice};
+use super::waiters::{WaitStart, WaiterNotice};
 use crate::raft::PackedCommand;
 use crate::routing::{Routed, SpreadLayout, cause_of, is_dry, is_referred, item_of};
 use crate::runtime::{self, Instant};
@@ -105,7 +105,7 @@ impl StockExchange {
         mut last: Reply,
         deadline: Instant,
     ) -> WaitEnd {
-        let arrival = Arrival { at: runtime::now(), needs: site.needs };
+        let arrival = WaitStart { at: runtime::now(), needs: site.needs };
         let shard = addressed.shard;
         let name = site.name.borrowed();
         let mut found = self.locate(shard, site);
@@ -250,7 +250,7 @@ impl StockExchange {
         &self,
         shard: ShardId,
         bucket: BucketRef,
-        arrival: Arrival,
+        arrival: WaitStart,
     ) -> Option<WaiterNotice> {
         let own = self.local_level(shard, bucket)?;
         let notice = self.waiters.verdict(bucket, own.credits, arrival, runtime::now())?;

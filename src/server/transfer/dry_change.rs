@@ -13,7 +13,7 @@ use holdfast_ledger::{
 
 use super::evidence::Evidence;
 use super::exchange::StockExchange;
-use super::waiters::{Arrival, WaiterNotice};
+use super::waiters::{WaitStart, WaiterNotice};
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
@@ -71,7 +71,7 @@ impl StockExchange {
         let layout = self.router.directory.named(NameRef { tenant: &change.tenant, item })?;
         let bucket = layout.bucket(BucketId(0));
         let more = self.local_level(shard, bucket)?.free + 1;
-        let arrival = Arrival { at: runtime::now(), needs: Evidence::Fresh };
+        let arrival = WaitStart { at: runtime::now(), needs: Evidence::Fresh };
         let mut wait = self.waiters.wait(bucket, more, self.ledger_time(shard), arrival)?;
         if wait.begins_pull {
             runtime::spawn(Arc::clone(self).pull_for(shard, layout, bucket));

@@ -52,12 +52,12 @@ pub(crate) enum WaiterNotice {
 
 /// The moment at which a request began to wait, and the readings that may refuse it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Arrival {
+pub(crate) struct WaitStart {
     pub(crate) at: Instant,
     pub(crate) needs: Evidence,
 }
 
-impl Arrival {
+impl WaitStart {
     /// Returns whether readings that began at `began` or later may refuse the request.
     fn accepts_readings(self, began: Instant) -> bool {
         self.needs == Evidence::Cached || self.at <= began
@@ -73,7 +73,7 @@ impl Arrival {
 struct Waiter {
     quantity: u64,
     since: UnixMs,
-    arrival: Arrival,
+    arrival: WaitStart,
     sender: oneshot::Sender<WaiterNotice>,
 }
 
@@ -183,7 +183,7 @@ impl StockWaiters {
         bucket: BucketRef,
         quantity: u64,
         since: UnixMs,
-        arrival: Arrival,
+        arrival: WaitStart,
     ) -> Option<Wait> {
         let mut table = self.table.lock();
         if table.waiting >= self.limits.waiters_max {
@@ -298,7 +298,7 @@ impl StockWaiters {
         &self,
         bucket: BucketRef,
         credits: u64,
-        arrival: Arrival,
+        arrival: WaitStart,
         now: Instant,
     ) -> Option<WaiterNotice> {
         let mut table = self.table.lock();
@@ -331,8 +331,8 @@ mod tests {
         StockWaiters::new(TransferLimits { waiters_max, ..TransferLimits::for_tests() })
     }
 
-    fn unpaid() -> Arrival {
-        Arrival { at: runtime::now(), needs: Evidence::Cached }
+    fn unpaid() -> WaitStart {
+        WaitStart { at: runtime::now(), needs: Evidence::Cached }
     }
 
     fn wait(waiters: &Arc<StockWaiters>, quantity: u64, since: u64) -> Wait {
@@ -408,7 +408,8 @@ mod tests {
         crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let before = runtime::now();
-            let arrival = Arrival { at: before + Duration::from_millis(1), needs: Evidence::Fresh };
+            let arrival =
+                WaitStart { at: before + Duration::from_millis(1), needs: Evidence::Fresh };
             let wait = || waiters.wait(BUCKET, 2, UnixMs(10), arrival).expect("room");
             let mut paid = wait();
             assert_eq!(waiters.queue(BUCKET, 0).needs, Evidence::Fresh);

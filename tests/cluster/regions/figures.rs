@@ -18,7 +18,7 @@ impl Clerk<'_> {
     }
 
     /// Reads a path from the node's replicas.
-    async fn read_local(self, path: &str) -> Value {
+    pub(super) async fn read_local(self, path: &str) -> Value {
         self.grant(&format!("GET {path}"), Value::Null).await
     }
 

@@ -214,7 +214,7 @@ impl FloorRun<'_> {
         match greedy.slug() {
             "sold-out" => assert_eq!(least, 0, "{state}"),
             "insufficient-stock" => {
-                let available = greedy.body["available"].as_u64().expect("a number");
+                let available = greedy.body["available_hint"].as_u64().expect("a number");
                 assert!((least.max(1)..=most).contains(&available), "{state}");
             }
             _ => panic!("{state}"),

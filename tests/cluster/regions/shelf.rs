@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{ann_orders, lines_in, markets};
 use crate::changes::clerk::{Clerk, has, says};
+use crate::harness::{SOON, wait_for};
 use crate::homes::Till;
 use crate::orders::{each, with};
 
@@ -94,12 +95,16 @@ pub(super) async fn order_borrows_for_two_regions_and_the_item_is_listed_as_sold
     shop: Clerk<'_>,
 ) {
     define_three(shop, [(1, 0), (1, 0), (10, 0)]).await;
-    let sold_out = async || -> Value { shop.read("/v1/sold-out").await["items"].take() };
     says(shop.order("greedy", ann_orders("cam@eu=6 cam@uk=7")).await, "409");
     let layout = shop.read("/v1/items/cam/layout").await;
     assert_eq!(each(&layout["buckets"], "available"), json!([1, 1, 10]));
     says(shop.order("o1", ann_orders("cam@eu=6 cam@uk=6")).await, "201");
-    assert_eq!(sold_out().await, json!([{"item": "cam", "may_return": true}]));
+    let expected = json!([{"item": "cam", "may_return": true}]);
+    wait_for("the item is listed", SOON, async || {
+        let page = shop.read_local("/v1/sold-out").await;
+        if page["items"] == expected { Ok(()) } else { Err(page.to_string()) }
+    })
+    .await;
 }
 
 /// America's floor fell from 10 to 7.

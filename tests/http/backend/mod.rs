@@ -10,6 +10,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Request as HttpRequest, StatusCode};
 use axum::{Router, http};
 use holdfast::server::http::{HttpState, Limits, router};
+use holdfast::server::ledger::SchemaVersion;
 use http_body_util::BodyExt;
 use tower::ServiceExt;
 
@@ -69,6 +70,13 @@ impl Shop {
         let backend = LedgerBackend::new();
         let router = router(&HttpState::of_node(backend.clone(), limits));
         Shop { backend, router }
+    }
+
+    /// Opens with a schema version in which the regions of the only shard act like distant ones.
+    pub fn with_distant_regions() -> Shop {
+        let shop = Shop::new();
+        shop.backend.set_status(|status| status.schema.active = SchemaVersion(10));
+        shop
     }
 
     /// Opens with one item of `total` units.

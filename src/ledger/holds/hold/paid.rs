@@ -14,8 +14,8 @@
 //!
 //! An order is such a cart. The mode of its book does not matter: its new lines need paused items.
 //!
-//! A counted item of one bucket or one pool takes the units that it lacks as a deficit. An unrecorded sale
-//! would let the next count, delivery or transfer put its units on sale again.
+//! A counted item of one bucket or one pool takes the units that it lacks as a deficit. An
+//! unrecorded sale would let the next count, delivery or transfer put its units on sale again.
 
 use super::grant::KeyLocation;
 use super::replace::{Predecessor, ReturnedUnits, Successor};

@@ -48,7 +48,7 @@ impl Ledger {
     }
 
     /// Lowers the quotas and floors of a spread item to its total. A region may have written off
-    /// units that it had borrowed. `lost_in` names the region of the loss. The item must be touched.
+    /// units that it had borrowed. `lost_in` is the region of the loss. The item must be touched.
     pub(crate) fn fit_quotas(&mut self, key: ItemRef, lost_in: Option<&str>) {
         let spares_floors = self.follows(Rule::QuotasFallBeforeFloors);
         let item = self.items.get_mut(&key).filter(|item| item.record.layout.len() > 1);

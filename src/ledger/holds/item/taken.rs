@@ -1,7 +1,7 @@
 //! Counts the units that were taken or missing before a protected delivery (`command/protect.rs`).
 //!
 //! A restore records the lost sales first, and the operator repeats the lost deliveries afterwards.
-//! Those sales may have taken the delivery's own units, which the floor would then cover twice. So
+//! The sales may have taken the delivery's own units, which the floor would then cover twice. So
 //! they do not count while the recovery's pause lasts. Nothing else can sell during that pause, so
 //! the lost sales are the holds that were placed after the recovery.
 

@@ -55,7 +55,7 @@ impl Ledger {
         }
     }
 
-    /// Brings `units` into bucket 0 that leave the item, or that cover its excess. Those of the
+    /// Brings `units` into bucket 0 that leave the item, or that cover its excess. The units of the
     /// bucket `lost_in` go before spare ones.
     pub(crate) fn gather_losses(&mut self, key: ItemRef, units: u64, lost_in: Option<BucketId>) {
         let mut sources = vec![Source::OffSale];

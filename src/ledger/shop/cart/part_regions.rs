@@ -7,7 +7,7 @@
 //! | the part is placed by | its region is decided by |
 //! |---|---|
 //! | the one command of a local cart, or a change | the ledger, when it applies the entry |
-//! | the steps (`mod.rs`) | the node that takes step 1, which stores the part's bucket in the cart |
+//! | the steps (`mod.rs`) | the node of step 1, which stores the part's bucket in the cart |
 //!
 //! Retries are compared without their parts, and a cart finds its lines by their stored buckets.
 //! An order from before [`Rule::PartTakesRegionOfLine`] therefore keeps the lines that it has.

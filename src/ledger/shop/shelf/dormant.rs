@@ -11,8 +11,8 @@
 //! 2. From the first count on, dormant buckets keep their sales until they ship, because a
 //!    forgotten sale counts as shipped. The setting `shares_shelf` tells them.
 //!
-//! The buckets of a pool follow rule 2 as well. They need no rule 1, because a parcel that comes back
-//! to one of them fails the count itself.
+//! The buckets of a pool follow rule 2 as well. They need no rule 1, because a parcel that comes
+//! back to one of them fails the count itself.
 
 use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;

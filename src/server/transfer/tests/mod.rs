@@ -27,7 +27,7 @@ use holdfast_ledger::{
 
 use super::evidence::Evidence;
 use super::levels::pair_of;
-use super::waiters::{Arrival, Wait};
+use super::waiters::{Wait, WaitStart};
 use super::{SalesRatePolicy, StockExchange, StockPolicy, TransferLimits};
 use crate::kit;
 use crate::raft::fixtures::{
@@ -236,8 +236,8 @@ impl Node {
 }
 
 /// Returns the arrival of a first placement.
-fn unpaid() -> Arrival {
-    Arrival { at: runtime::now(), needs: Evidence::Cached }
+fn unpaid() -> WaitStart {
+    WaitStart { at: runtime::now(), needs: Evidence::Cached }
 }
 
 fn deadline() -> Instant {

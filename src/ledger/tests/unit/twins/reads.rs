@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 
 use super::history::{BUYERS, operation_key};
 use super::*;
-use crate::Rule;
 use crate::holds::recent_sales::SalesRate;
 use crate::shop::draw::DrawRef;
 use crate::shop::seats::UnitWish;
+use crate::{Demand, Rule};
 
 /// How many of the newest commands and holds are asked about.
 const RECENT: usize = 24;
@@ -275,7 +275,10 @@ impl Twins {
         self.agree(item, |it| (it.name_at(bucket), it.is_erasing(bucket)));
         for bucket in self.running.buckets_of(item) {
             self.agree(item, |it| it.notes_of_erasure(bucket.key, 0));
+            let demand = Demand { bucket: Some(bucket.key), quantity: 2, ..Demand::default() };
+            self.agree(item, |it| it.pool_has_room(&demand, |_| 1));
         }
+        self.agree(item, |it| (it.is_pooled(name), it.region_for_part(name, "us")));
         self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
     }
 
