@@ -179,7 +179,8 @@ fn parse(arguments: &str, first: &Bench) -> Result<Bench, CliError> {
     let command = Bench::augment_args(Command::new("--against").no_binary_name(true));
     let malformed = |error: clap::Error| {
         let text = usage_cause(&error).unwrap_or_else(|| error.to_string());
-        let cause = text.lines().next().unwrap_or_default();
+        let first_paragraph = text.lines().map(str::trim).take_while(|line| !line.is_empty());
+        let cause = Vec::from_iter(first_paragraph).join(" ");
         CliError::Usage(format!("--against takes a workload and its flags: {cause}"))
     };
     let matches = command.try_get_matches_from(arguments.split_whitespace()).map_err(malformed)?;
