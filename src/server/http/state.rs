@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{on, post};
 use axum::{Json, Router};
@@ -250,6 +251,11 @@ impl HttpState {
         };
         if let Some(pass) = pass {
             pass.end(response.status());
+        }
+        if response.status() == StatusCode::CONFLICT {
+            // The thread first decides the other requests that are ready, and then writes all their
+            // refusals. A single write would evict that code from the caches, and wake its reader.
+            runtime::yield_now().await;
         }
         response
     }
