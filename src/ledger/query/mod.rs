@@ -8,6 +8,7 @@ pub(super) mod find;
 pub(super) mod hold_list;
 pub(super) mod search;
 pub(super) mod sold_out;
+mod verdict;
 
 use serde::{Deserialize, Serialize};
 

@@ -34,6 +34,7 @@ use crate::service::{
     ReportWriter, SchemaStatus, Service, ShardProgress, Timers, UnresolvedName, ask_members,
 };
 use crate::shard::{Histogram, Reply, Request};
+use crate::transfer::VerdictReader;
 
 /// The interval at which a wait for a replica asks the leader for its held append again. One
 /// request frees one append, which may lack the entry, and is lost if the leader changes.
@@ -228,6 +229,10 @@ impl NodeApi for NodeHandle {
 
     fn history(&self) -> Option<HistoryReader> {
         self.service().map(|service| HistoryReader(Arc::clone(&service.router)))
+    }
+
+    fn verdicts(&self) -> Option<VerdictReader> {
+        Some(VerdictReader(Arc::clone(&self.0.running()?.service.exchange)))
     }
 
     fn survey_access(

@@ -24,6 +24,7 @@ use crate::membership::{
 use crate::routing::{HistoryReader, MemberSpec};
 use crate::runtime::{self, Instant};
 use crate::shard::{Histogram, Reply, Request};
+use crate::transfer::VerdictReader;
 
 /// The interval at which a lagging replica is polled, on a node that cannot watch it.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -124,6 +125,12 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Returns the access to the filed sales of a running node.
     fn history(&self) -> Option<HistoryReader> {
+        None
+    }
+
+    /// Returns the access to the sold-out verdicts of a running node.
+    #[doc(hidden)]
+    fn verdicts(&self) -> Option<VerdictReader> {
         None
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use holdfast_ledger::{Answer, Command, Duty, Found, ItemRef, Query, ShardId, UnixMs};
 use parking_lot::Mutex;
 
+use super::kept_verdicts::KeptVerdicts;
 use super::meter::{StockMeter, StockTraffic};
 use super::policy::StockPolicy;
 use super::verdict_cache::VerdictCache;
@@ -24,6 +25,7 @@ pub(crate) struct StockExchange {
     pub(super) policy: Arc<dyn StockPolicy>,
     pub(super) meter: StockMeter,
     pub(super) verdicts: VerdictCache,
+    pub(super) kept_verdicts: KeptVerdicts,
     /// The items with a changed bucket, each with the home shard whose balancer must look at it.
     pub(super) changed_items: Mutex<BTreeSet<(ShardId, ItemRef)>>,
 }
@@ -41,6 +43,7 @@ impl StockExchange {
             policy,
             meter: StockMeter::default(),
             verdicts: VerdictCache::default(),
+            kept_verdicts: KeptVerdicts::default(),
             changed_items: Mutex::default(),
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! A placement at a dry bucket waits (`dry_bucket`) while its leader pulls stock (`pull`) from
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
-//! A purchase that has begun is refused only on new readings (`evidence`).
+//! A purchase that has begun is refused only on new readings (`evidence`). For a new order, any
+//! node can keep the proof (`kept_verdicts`).
 //! Background tasks fill floors and quotas (`distribution`), move stock ahead of demand
 //! (`balancer`) and repeat lost messages (`delivery`).
 //!
@@ -21,6 +22,7 @@ mod evidence;
 mod exchange;
 #[cfg(test)]
 mod fixtures;
+mod kept_verdicts;
 mod layout_upkeep;
 mod levels;
 mod lowering;
@@ -41,6 +43,8 @@ pub use delivery::Delivery;
 pub(crate) use exchange::{StockExchange, transit_bound};
 #[cfg(test)]
 pub(crate) use fixtures::NoTransfers;
+pub(crate) use kept_verdicts::SoldOutFinding;
+pub use kept_verdicts::VerdictReader;
 pub(crate) use levels::pair_of;
 pub use meter::StockTraffic;
 pub use policy::{Donor, StockPolicy, Supply};

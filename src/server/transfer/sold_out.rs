@@ -105,6 +105,21 @@ impl StockExchange {
         round
     }
 
+    /// Gets a verdict with this evidence, from this node or from the home shard's leader.
+    pub(super) async fn request_verdict(
+        &self,
+        item: ItemRef,
+        region: RegionOrdinal,
+        evidence: Evidence,
+        deadline: Instant,
+    ) -> Option<BucketResponse> {
+        let home = self.router.directory.home_of(item);
+        if evidence == Evidence::Fresh || self.router.leads(home) {
+            return Box::pin(self.own_verdict(home, item, region, evidence, deadline)).await;
+        }
+        self.router.call_leader(home, BucketRequest::SoldOut(item, region), deadline).await
+    }
+
     /// Gets a verdict with this evidence, and notifies the waiters if the item is sold out.
     pub(crate) async fn check_sold_out(
         &self,
@@ -115,13 +130,7 @@ impl StockExchange {
         deadline: Instant,
     ) {
         let requested_at = runtime::now();
-        let item = item_of(bucket);
-        let home = self.router.directory.home_of(item);
-        let response = if evidence == Evidence::Fresh || self.router.leads(home) {
-            Box::pin(self.own_verdict(home, item, region, evidence, deadline)).await
-        } else {
-            self.router.call_leader(home, BucketRequest::SoldOut(item, region), deadline).await
-        };
+        let response = self.request_verdict(item_of(bucket), region, evidence, deadline).await;
         let Some(BucketResponse::Verdict { finding, age_us, credits }) = response else { return };
         let StockFinding::SoldOut { may_return } = finding else { return };
         let judged_by = credits.iter().find(|(one, _)| *one == bucket.bucket);

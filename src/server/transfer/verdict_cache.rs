@@ -14,7 +14,7 @@ use crate::runtime::{Instant, suspend};
 use crate::shard::time_between;
 
 /// The cache is cleared when it exceeds this many entries.
-const ITEMS_MAX: usize = 4_096;
+pub(super) const ITEMS_MAX: usize = 4_096;
 
 #[derive(Debug, Clone)]
 pub(super) struct CachedVerdict {
@@ -26,7 +26,7 @@ pub(super) struct CachedVerdict {
 }
 
 /// An item and the buyers' region.
-type VerdictKey = (ItemRef, RegionOrdinal);
+pub(super) type VerdictKey = (ItemRef, RegionOrdinal);
 
 type VerdictCell = Arc<AsyncMutex<Option<CachedVerdict>>>;
 

@@ -8,6 +8,7 @@ mod keys;
 mod lasting;
 pub(crate) mod orders;
 mod paid;
+mod sold_out;
 
 use serde_json::{Value, json};
 

@@ -17,8 +17,8 @@ use crate::planted::{Fault, planted};
 use crate::shop::order::placement::{CartLimits, OrderHash};
 use crate::shop::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::{
-    Answer, BucketId, Command, Gathered, HoldId, HoldState, HoldView, ItemName, MoveLine, Place,
-    PlaceOptions, PlaceRef, Refusal, UnixMs,
+    Answer, BucketId, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Ledger, MoveLine,
+    Place, PlaceOptions, PlaceRef, Precheck, Prefetched, Refusal, UnixMs,
 };
 
 impl Place {
@@ -49,6 +49,18 @@ impl Place {
         PlaceOptions { bundle: None, paid: false, ..self.options.clone() }
             .write_identity(&mut bytes);
         xxh3_64_with_seed(&bytes, seed)
+    }
+}
+
+impl Ledger {
+    /// Checks [`Place::probe`] without making that command.
+    #[doc(hidden)]
+    pub fn precheck_probe(&self, line: &Place) -> Precheck {
+        let cart = Some(Box::new(CartRole::Probe { request: 0 }));
+        let options = PlaceOptions { cart, ..line.options.clone() };
+        let probe =
+            PlaceRef { key: super::UNPLACED_LINE_KEY, options: &options, ..line.borrowed() };
+        self.precheck_place(probe, Prefetched::default())
     }
 }
 
@@ -136,6 +148,12 @@ impl CartOrder {
     /// Returns whether [`CartDriver::seat`] placed `cart` for this order.
     pub fn was_seated_as(&self, cart: &HoldView) -> bool {
         cart.cart().is_some_and(|part| part.terms.request == self.seated_hash())
+    }
+
+    /// Returns a command that takes nothing, and is noted unless the cart's key is known or its own
+    /// item refuses.
+    pub fn key_probe(&self) -> Command {
+        self.cart.command(&self.cart.key, CartRole::Probe { request: self.hash() })
     }
 
     /// Returns a probe of a line that, unlike [`Place::probe`], is the buyer's attempt on the

@@ -36,10 +36,18 @@ pub(super) async fn conclude(
     sent: Option<Reply>,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
+    let mut sold_out = None;
     if sent.is_none() {
-        Box::pin(prepare(state, &mut order, deadline)).await?;
+        if let Some(line) = state.gateway.sold_out_line(&order) {
+            sold_out = state.gateway.refuse_sold_out(&order, line, deadline).await;
+        }
+        if sold_out.is_none() {
+            Box::pin(prepare(state, &mut order, deadline)).await?;
+        }
     }
-    let decided = if order.cart.options.paid {
+    let decided = if let Some(refused) = sold_out {
+        Ok(refused)
+    } else if order.cart.options.paid {
         Box::pin(state.gateway.record_sale(&mut order, deadline)).await
     } else {
         state.gateway.place_cart(&mut order, sent, deadline).await

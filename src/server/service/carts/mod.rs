@@ -16,6 +16,7 @@ mod sales;
 mod seating;
 pub(super) mod shipping;
 mod survey;
+mod verdict;
 mod whole;
 
 use std::time::Duration;
@@ -134,6 +135,9 @@ impl Gateway {
                 } else if took_steps && !matches!(refusal, Refusal::Throttled(_)) {
                     let throttled = Box::pin(self.count_attempt(order, at, deadline)).await;
                     refusal = throttled.unwrap_or(refusal);
+                }
+                if took_steps && matches!(refusal, Refusal::SoldOut { .. }) {
+                    self.keep_verdict(order, at);
                 }
                 let is_cart_released = cart.is_some();
                 CartDecision::LineRefused(RefusedLine { refused: (at, refusal), is_cart_released })

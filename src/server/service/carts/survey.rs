@@ -123,13 +123,14 @@ impl Gateway {
 }
 
 fn is_sold_out(ledger: &Ledger, cart: &Place) -> bool {
-    let Precheck::Answer(Answer::Refused(why)) = ledger.precheck(&cart.probe()) else {
+    let Precheck::Answer(Answer::Refused(why)) = ledger.precheck_probe(cart) else {
         return false;
     };
     matches!(why, Refusal::SoldOut { .. }) || why.is_shortage()
 }
 
-fn would_grant(ledger: &Ledger, line: &Place) -> bool {
+/// Returns whether a replica is sure that a line needs no probe.
+pub(super) fn would_grant(ledger: &Ledger, line: &Place) -> bool {
     if ledger.draw_named(line.name.borrowed()).is_some() {
         // Only the gate knows whether a draw admits the buyer.
         return false;
@@ -138,5 +139,5 @@ fn would_grant(ledger: &Ledger, line: &Place) -> bool {
         // A bundle whose `includes` has just changed would refuse only after the key is used up.
         return false;
     }
-    ledger.precheck(&line.probe()) == Precheck::Answer(Answer::Noted)
+    ledger.precheck_probe(line) == Precheck::Answer(Answer::Noted)
 }

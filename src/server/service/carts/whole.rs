@@ -14,7 +14,7 @@ use crate::service::gateway::{FailedReply, Gateway, Origin};
 use crate::shard::{Consistency, Outcome, Reply, Statement};
 
 /// The first version in which a cart is sent as it was requested, before it is expanded.
-const READY_CARTS_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
+pub(super) const READY_CARTS_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
 
 /// The result of a cart's one command, or `None` if the cart needs the steps.
 type WholeResult = Result<Option<(CartOutcome, StepOrigins)>, CartError>;
@@ -70,7 +70,7 @@ impl Gateway {
 }
 
 /// The home shard cannot see a separate sale in a dormant bucket.
-fn may_be_split(order: &CartOrder, home: &Ledger) -> bool {
+pub(super) fn may_be_split(order: &CartOrder, home: &Ledger) -> bool {
     home.is_recovered() && order.lines.iter().any(|line| home.is_collapsed(line.name.borrowed()))
 }
 

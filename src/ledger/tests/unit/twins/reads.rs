@@ -18,7 +18,7 @@ use super::*;
 use crate::holds::recent_sales::SalesRate;
 use crate::shop::draw::DrawRef;
 use crate::shop::seats::UnitWish;
-use crate::{Demand, Rule};
+use crate::{Demand, Place, RegionOrdinal, Rule};
 
 /// How many of the newest commands and holds are asked about.
 const RECENT: usize = 24;
@@ -277,7 +277,12 @@ impl Twins {
             self.agree(item, |it| it.notes_of_erasure(bucket.key, 0));
             let demand = Demand { bucket: Some(bucket.key), quantity: 2, ..Demand::default() };
             self.agree(item, |it| it.pool_has_room(&demand, |_| 1));
+            self.agree(item, |it| it.credits_if_dry(bucket.key, RegionOrdinal(0)));
         }
+        let config = stored.record.revision;
+        self.agree(item, |it| (it.config_for_verdict(name, item), it.has_config(item, config)));
+        let line = Place { name: name.owned(), quantity: 1, ..Place::default() };
+        self.agree(item, |it| it.precheck_probe(&line));
         self.agree(item, |it| (it.is_pooled(name), it.region_for_part(name, "us")));
         self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
     }
