@@ -140,11 +140,26 @@ def rates(bench: Bench) -> Table:
         yield [works[flags], rate, p99, f"`{flags}`"]
 
 
+def refusals(bench: Bench) -> Table:
+    """An order's refusal, against an empty handler in the same run"""
+    flags = bench.timed("sold-out --orders --compare-empty")
+    yield ["refusals", "empty handler", "ratio", "command"]
+    for command, runs in bench.in_turns(flags, f"{flags} --token").items():
+        ratio = median(run["decisions_per_s"] / run["empty_handler_per_s"] for run in runs)
+        paces = [cell(runs, key, "/s") for key in ("decisions_per_s", "empty_handler_per_s")]
+        yield [*paces, f"{ratio:.2f}", f"`{command}`"]
+
+
 def ratios(bench: Bench) -> Table:
     """Orders in comparison (turns of a quarter of a second, and twice the standard error)"""
     yield ["work", "ratio of the rates", "command"]
     for work, own, other in [
         ("an order's refusal, against a single hold's", "sold-out --orders", "sold-out"),
+        (
+            "its refusal on four buckets, against a plain one",
+            "sold-out --orders --buckets 4",
+            "sold-out --orders",
+        ),
         ("an order's placement, against a single hold's", "unary --orders", "unary"),
         (
             "an order on local regions, against a plain one",
@@ -257,7 +272,7 @@ def memory(bench: Bench) -> Table:
             yield [added, f"{before:.0f} MB", each, f"{rounded(start['start'])} s"]
 
 
-ALL = [shop, rush, rates, ratios, postgres, buckets, failover, restart, memory]
+ALL = [shop, rush, rates, refusals, ratios, postgres, buckets, failover, restart, memory]
 GROUPS = {group.__name__: group for group in ALL}
 
 
