@@ -1,6 +1,6 @@
 //! Local regions as one shelf: its counts, its shortage, and the units that come back to it.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{ann_orders, lines_in, markets};
 use crate::changes::clerk::{Clerk, has, says};
