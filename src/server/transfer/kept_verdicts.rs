@@ -1,64 +1,31 @@
-//! Keeps the sold-out verdicts that a node's callers need, so that it can refuse a line at once.
-//!
-//! The leader of the item's home shard makes each verdict (`sold_out.rs`). A node asks for one
-//! after a bucket has refused a line, and again whenever a request finds it half used up. It uses a
-//! verdict only while all of this holds:
-//!
-//! 1. It is younger than `stock.sold_out_age_ms_max`.
-//! 2. Each bucket is empty in this node's replica, and has the credits of the verdict. The replica
-//!    has then applied every grant before the verdict, and knows of no unit that came back since.
-//! 3. The replica of the buyer's bucket has the item's rules as the home replica has them, and
-//!    refuses the line for nothing but stock. So a pause or a buyer's limit keeps its answer.
-//!
-//! Replicas lag, so this is [`Evidence::Cached`]. `service/carts/verdict.rs` decides which orders
-//! may be refused on it, and checks their keys.
+//! Stores the sold-out verdicts that a node has got from the home shards (`verdict_reader.rs`).
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{
-    Answer, BucketId, CommitPoint, ItemRef, LogIndex, Place, Precheck, Refusal, RegionOrdinal,
-    ShardId,
-};
+use holdfast_ledger::BucketId;
 use parking_lot::RwLock;
 
-use super::evidence::Evidence;
-use super::exchange::StockExchange;
 use super::verdict_cache::{ITEMS_MAX, VerdictKey};
-use crate::routing::{BucketResponse, SpreadLayout, StockFinding};
-use crate::runtime::{self, Instant, suspend};
+use crate::runtime::{Instant, suspend};
 use crate::shard::time_between;
 
-/// A running node's access to its kept verdicts.
-#[derive(Debug, Clone)]
-pub struct VerdictReader(pub(crate) Arc<StockExchange>);
-
-/// The finding that a line's item is sold out in its region.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SoldOutFinding {
-    pub(crate) may_return: bool,
-    /// The position of this node's replica of the buyer's bucket.
-    pub(crate) commit: CommitPoint,
-    /// The item's home shard, and the index at which its replica was read.
-    pub(crate) home: ShardId,
-    pub(crate) home_index: LogIndex,
-}
-
+/// The proof that an item was sold out in a region.
 #[derive(Debug)]
-struct KeptVerdict {
-    may_return: bool,
-    requested_at: Instant,
+pub(super) struct KeptVerdict {
+    pub(super) may_return: bool,
+    pub(super) requested_at: Instant,
     /// The verdict was true at most this long before `requested_at`.
-    age_at_request: Duration,
-    credits: Vec<(BucketId, u64)>,
+    pub(super) age_at_request: Duration,
+    /// The credits of each bucket at that moment.
+    pub(super) credits: Vec<(BucketId, u64)>,
 }
 
 impl KeptVerdict {
-    fn age(&self, now: Instant) -> Duration {
-        let since_request =
-            time_between(self.requested_at, now) + suspend::since(self.requested_at);
-        self.age_at_request.saturating_add(since_request)
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        let awake = time_between(self.requested_at, now);
+        self.age_at_request.saturating_add(awake + suspend::since(self.requested_at))
     }
 }
 
@@ -66,135 +33,46 @@ impl KeptVerdict {
 struct VerdictSlot {
     verdict: Option<Arc<KeptVerdict>>,
     /// The deadline of the request for the next verdict, while one is under way.
-    asking_until: Option<Instant>,
+    requesting_until: Option<Instant>,
 }
 
 impl VerdictSlot {
-    fn is_asking(&self, now: Instant) -> bool {
-        self.asking_until.is_some_and(|until| now < until)
+    fn is_requesting(&self, now: Instant) -> bool {
+        self.requesting_until.is_some_and(|until| now < until)
     }
 }
 
-/// One node's verdicts.
+/// One node's verdicts, whatever their age.
 #[derive(Debug, Default)]
 pub(super) struct KeptVerdicts(RwLock<HashMap<VerdictKey, VerdictSlot>>);
 
-impl VerdictReader {
-    /// Asks for the verdict on a line that its bucket has just refused as sold out.
-    pub(crate) fn keep(&self, line: &Place) {
-        let Some(layout) = self.0.router.directory.named(line.name.borrowed()) else { return };
-        if let Some(owner) = layout.owner(line.borrowed().key_scope()) {
-            self.refresh(layout.item(), owner.region);
-        }
+impl KeptVerdicts {
+    pub(super) fn latest(&self, key: VerdictKey) -> Option<Arc<KeptVerdict>> {
+        self.0.read().get(&key)?.verdict.clone()
     }
 
-    /// Returns `None` unless a verdict meets the conditions above for a line of an order.
-    pub(crate) fn find(&self, line: &Place) -> Option<SoldOutFinding> {
-        let router = &self.0.router;
-        let name = line.name.borrowed();
-        let layout = router.directory.named(name)?;
-        let item = layout.item();
-        let owner = layout.owner(line.borrowed().key_scope())?;
-        let verdict = self.young_verdict(item, owner.region)?;
-        if !self.agrees_with_replicas(&verdict, &layout, owner.region) {
-            return None;
+    /// Notes a request for a verdict. Returns false if one is under way already.
+    pub(super) fn begin_request(&self, key: VerdictKey, now: Instant, deadline: Instant) -> bool {
+        // A crowd finds the request under way, and must not queue for the write lock.
+        if self.0.read().get(&key).is_some_and(|slot| slot.is_requesting(now)) {
+            return false;
         }
-
-        let home = router.homes.of(name);
-        let state = router.shard(home)?.replica.read();
-        let config = state.ledger.config_for_verdict(name, item)?;
-        let home_index = state.applied?.index;
-        drop(state);
-
-        let state = router.shard(owner.shard)?.replica.read();
-        let precheck = state.ledger.precheck_probe(line);
-        let lacks_only_stock = matches!(
-            precheck,
-            Precheck::Answer(Answer::Refused(Refusal::InsufficientStock { .. }))
-        );
-        if !lacks_only_stock || !state.ledger.has_config(item, config) {
-            return None;
-        }
-        let at = state.applied?;
-        let commit = CommitPoint { shard: owner.shard, leader: at.leader, index: at.index };
-        Some(SoldOutFinding { may_return: verdict.may_return, commit, home, home_index })
-    }
-
-    /// Counts a refusal on a finding in the metrics of the buyer's bucket.
-    pub(crate) fn count(&self, finding: &SoldOutFinding) {
-        let refusal = Refusal::SoldOut { may_return: finding.may_return };
-        if let Some(shard) = self.0.router.shard(finding.commit.shard) {
-            shard.meter.answered(&Answer::Refused(refusal), true);
-        }
-    }
-
-    /// Returns a verdict that may still be used, and asks for the next one in time.
-    fn young_verdict(&self, item: ItemRef, region: RegionOrdinal) -> Option<Arc<KeptVerdict>> {
-        let slots = self.0.kept_verdicts.0.read();
-        let slot = slots.get(&(item, region))?;
-        let verdict = Arc::clone(slot.verdict.as_ref()?);
-        let now = runtime::now();
-        let is_asking = slot.is_asking(now);
-        drop(slots);
-
-        let age = verdict.age(now);
-        let age_max = self.0.waiters.limits.sold_out_age_max;
-        if age > age_max / 2 && !is_asking {
-            self.refresh(item, region);
-        }
-        (age <= age_max).then_some(verdict)
-    }
-
-    fn agrees_with_replicas(
-        &self,
-        verdict: &KeptVerdict,
-        layout: &SpreadLayout,
-        region: RegionOrdinal,
-    ) -> bool {
-        let own_credits = |bucket: BucketId| {
-            let state = self.0.router.shard(layout.place_of(bucket)?.shard)?.replica.read();
-            state.ledger.credits_if_dry(layout.bucket(bucket), region)
-        };
-        verdict.credits.iter().all(|(bucket, credits)| own_credits(*bucket) == Some(*credits))
-    }
-
-    /// Replaces a verdict in the background, unless that is under way.
-    fn refresh(&self, item: ItemRef, region: RegionOrdinal) {
-        let deadline = self.0.step_deadline();
-        let mut slots = self.0.kept_verdicts.0.write();
-        if slots.len() >= ITEMS_MAX && !slots.contains_key(&(item, region)) {
+        let mut slots = self.0.write();
+        if slots.len() >= ITEMS_MAX && !slots.contains_key(&key) {
             slots.clear();
         }
-        let slot = slots.entry((item, region)).or_default();
-        if slot.is_asking(runtime::now()) {
-            return;
+        let slot = slots.entry(key).or_default();
+        if slot.is_requesting(now) {
+            return false;
         }
-        slot.asking_until = Some(deadline);
-        drop(slots);
-
-        let exchange = Arc::clone(&self.0);
-        runtime::spawn(async move {
-            let verdict = exchange.fetch_verdict(item, region, deadline).await.map(Arc::new);
-            if let Some(slot) = exchange.kept_verdicts.0.write().get_mut(&(item, region)) {
-                *slot = VerdictSlot { verdict, asking_until: None };
-            }
-        });
+        slot.requesting_until = Some(deadline);
+        true
     }
-}
 
-impl StockExchange {
-    /// Returns `None` unless the home shard finds the item sold out.
-    async fn fetch_verdict(
-        &self,
-        item: ItemRef,
-        region: RegionOrdinal,
-        deadline: Instant,
-    ) -> Option<KeptVerdict> {
-        let requested_at = runtime::now();
-        let response = self.request_verdict(item, region, Evidence::Cached, deadline).await?;
-        let BucketResponse::Verdict { finding, age_us, credits } = response else { return None };
-        let StockFinding::SoldOut { may_return } = finding else { return None };
-        let age_at_request = Duration::from_micros(age_us);
-        Some(KeptVerdict { may_return, requested_at, age_at_request, credits })
+    /// Stores the result of a request. Without a new verdict, the old one goes too.
+    pub(super) fn end_request(&self, key: VerdictKey, verdict: Option<KeptVerdict>) {
+        if let Some(slot) = self.0.write().get_mut(&key) {
+            *slot = VerdictSlot { verdict: verdict.map(Arc::new), requesting_until: None };
+        }
     }
 }

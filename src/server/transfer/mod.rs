@@ -3,7 +3,7 @@
 //! A placement at a dry bucket waits (`dry_bucket`) while its leader pulls stock (`pull`) from
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
 //! A purchase that has begun is refused only on new readings (`evidence`). For a new order, any
-//! node can keep the proof (`kept_verdicts`).
+//! node can keep the proof (`verdict_reader`).
 //! Background tasks fill floors and quotas (`distribution`), move stock ahead of demand
 //! (`balancer`) and repeat lost messages (`delivery`).
 //!
@@ -36,6 +36,7 @@ mod spreading;
 mod tests;
 mod timeouts;
 mod verdict_cache;
+mod verdict_reader;
 mod waiters;
 
 pub use balancer::Balancer;
@@ -43,10 +44,10 @@ pub use delivery::Delivery;
 pub(crate) use exchange::{StockExchange, transit_bound};
 #[cfg(test)]
 pub(crate) use fixtures::NoTransfers;
-pub(crate) use kept_verdicts::SoldOutFinding;
-pub use kept_verdicts::VerdictReader;
 pub(crate) use levels::pair_of;
 pub use meter::StockTraffic;
 pub use policy::{Donor, StockPolicy, Supply};
 pub use sales_rate::SalesRatePolicy;
+pub(crate) use verdict_reader::SoldOutFinding;
+pub use verdict_reader::VerdictReader;
 pub use waiters::TransferLimits;

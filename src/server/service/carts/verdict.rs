@@ -1,6 +1,6 @@
 //! Refuses an order for a sold-out spread item without asking the leader of its bucket.
 //!
-//! This node's kept verdict (`transfer/kept_verdicts.rs`) takes the place of the line's probe. The
+//! This node's kept verdict (`transfer/verdict_reader.rs`) takes the place of the line's probe. The
 //! key is checked afterwards, as in the steps: an earlier attempt may hold the very units that are
 //! missing. Only the book's leader can check it, behind its fence and beside its entries in flight.
 //!
