@@ -102,6 +102,10 @@ async fn joint_adjustments(shop: &mut Shop) {
         (&own, "paused", 2, json!({"type": "/problems/idempotency-key-reused"})),
     ];
     for (token, from, units, expected) in rows {
+        if from == SPREAD_SPARE && shop.shards() == 1 {
+            // Its regions are local, and give units like any item.
+            continue;
+        }
         let call = signed(&json!({"token": token}), "POST /v1/adjustments");
         let call = call.key("van").json(moving(units, from, "empty"));
         for is_forwarded in [true, false] {

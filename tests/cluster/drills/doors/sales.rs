@@ -55,7 +55,7 @@ fn of_items() -> Vec<Guard> {
     let (usual, anybody, ann) = (|| Define(json!({})), || json!({}), || json!({"buyer": "ann"}));
     let window = |sale: Value| vec![Define(json!({"sale": sale}))];
     let bundle = Define(json!({"includes": [{"item": "usual"}], "waiting": null}));
-    let regions = json!({"eu": {"quota": 195}, "us": {"quota": 5}});
+    let regions = json!({"eu": {"quota": 195}, "us": {"quota": 5, "floor": 5}});
     let spread = Define(json!({"regions": regions, "waiting": null}));
     vec![
         passed("before the sale", window(json!({"opens_at": "2200-01-01T00:00:00Z"})), anybody()),
