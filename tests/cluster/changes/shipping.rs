@@ -1,8 +1,11 @@
 //! Shipments and returns of changed orders, and the list of orders to ship.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::clerk::{Clerk, has, says, swap, units};
+use crate::harness::pass;
 use crate::orders::each;
 
 /// A shipment has no key, so only `line_count` tells its copy from a new parcel.
@@ -87,6 +90,8 @@ pub(super) async fn pages_have_each_order_once_while_orders_ship(shop: Clerk<'_>
         // Each buyer has a slot of its own, which must not decide the sequence.
         let body = json!({"buyer": number, "reference": number, "lines": units("mug")});
         orders.push(shop.grant("POST /v1/orders", body).await);
+        // The orders of one millisecond are equally old.
+        pass(Duration::from_millis(2)).await;
     }
     for order in orders.iter().rev() {
         shop.does(order, "confirm", json!({})).await;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Build, compare, lead_all};
 use crate::cart_rules::hall;
-use crate::harness::{Clock, Fleet, Plan, verb_path};
+use crate::harness::{Clock, Fleet, Plan, SOON, verb_path, wait_for};
 use crate::orders::{basket, expired, with};
 
 /// The days of trade, each with the node that leads. Node 3 has today's build.
@@ -23,6 +23,15 @@ impl CallLog {
         assert!(answer.status < 300, "{path} {body}: {}", answer.text);
         self.0.push((path.to_owned(), key, body));
         answer.body
+    }
+
+    /// Repeats every call at a node, and returns the statuses.
+    async fn repeat(&self, fleet: &Fleet, node: usize) -> BTreeSet<u16> {
+        let mut statuses = BTreeSet::new();
+        for (path, key, body) in &self.0 {
+            statuses.insert(fleet.insist(node, path, key, body).await.status);
+        }
+        statuses
     }
 
     async fn change(&mut self, fleet: &Fleet, hold: &Value, verb: &str, body: Value) {
@@ -71,10 +80,15 @@ pub(super) async fn trade_for_a_hundred_days() {
         }
         lead_all(&fleet, leader).await;
         Box::pin(calls.trade(&fleet, day)).await;
-        for (path, key, body) in &calls.0 {
-            statuses.insert(fleet.insist(leader, path, key, body).await.status);
-        }
+        statuses.extend(calls.repeat(&fleet, leader).await);
         compare(&fleet).await;
     }
-    assert!(statuses.is_superset(&[200, 201, 404, 409].into()), "not reached: {statuses:?}");
+    // The leader forgets in the background, so a fast machine may not have seen it yet.
+    wait_for("a repeat finds its hold forgotten", SOON, async || {
+        statuses.extend(calls.repeat(&fleet, 1).await);
+        let is_complete = statuses.is_superset(&[200, 201, 404, 409].into());
+        if is_complete { Ok(()) } else { Err(format!("{statuses:?}")) }
+    })
+    .await;
+    compare(&fleet).await;
 }
