@@ -3,6 +3,7 @@
 import json
 from dataclasses import dataclass
 from typing import Literal
+from urllib.parse import quote, urlencode
 
 from holdfast import Hold, Purchase
 
@@ -78,10 +79,27 @@ def order_id(shop: Shop, key: str) -> str:
 
 def read_order(shop: Shop, key: str) -> Hold:
     """Reads the order of a sold purchase from Holdfast, and remembers its lines."""
-    order = shop.client.get_hold(order_id(shop, key))
+    order = shop.client.get_hold(order_id(shop, key)) or _find_returned_order(shop, key)
     if order is None:
         raise Postponed(f"Holdfast lacks the order of {key!r}. After a restore, repeat `check_out`")
     lines.remember(shop, key, order)
+    return order
+
+
+def _find_returned_order(shop: Shop, key: str) -> Hold | None:
+    """Stores the id that a restore has given an order, if all of it was returned since.
+
+    A repeated checkout tells the new id of any other order, but calls this one not sold.
+    """
+    purchase = load(shop, key)
+    if "lines" not in purchase.terms:
+        return None
+    query = urlencode({"order": "true", "buyer": purchase.terms["buyer"]})
+    receipt = shop.client.request("GET", f"/v1/receipts/{quote(key, safe='')}?{query}")
+    order = shop.client.get_hold(receipt["hold"]["id"]) if "hold" in receipt else None
+    if order is None or any(line.sold for line in order.lines or []):
+        return None
+    shop.db.run("UPDATE purchases SET order_id = ? WHERE key = ?", order.id, key)
     return order
 
 

@@ -70,7 +70,7 @@ def names_of(order):
     """Names each line in a way that outlasts a restore."""
     seen, names = Counter(), {}
     for line in order.lines:
-        kind = line.item, line.change, line.included
+        kind = line.item, line.region, line.change, line.included
         seen[kind] += 1
         names[line.id] = *kind, seen[kind]
     return names
