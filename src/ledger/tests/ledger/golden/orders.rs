@@ -29,7 +29,8 @@ impl Line<'_> {
         let line = |text: &str| {
             let (goods, region) =
                 text.split_once('@').map_or((text, None), |it| (it.0, Some(it.1)));
-            let (buyer, region) = (order.buyer.clone(), region.map(String::from));
+            let buyer = order.buyer.clone();
+            let region = region.map(String::from);
             Place { buyer, region, ..kit::line(&order.name.tenant, goods) }
         };
         texts.map(line).collect()

@@ -8,7 +8,8 @@ const QUOTA: u64 = 4;
 
 impl Market {
     pub(super) fn create_with_local_regions(&mut self, mut define: Define) {
-        let (mut shards, home) = (BTreeMap::new(), self.home(&define.name));
+        let mut shards = BTreeMap::new();
+        let home = self.home(&define.name);
         for region in REGIONS {
             let plan = RegionPlan { quota: QUOTA, floor: self.below(QUOTA), buckets: 1 };
             define.regions.insert(region.into(), plan);
@@ -21,8 +22,10 @@ impl Market {
 
     /// Moves the floors, or changes the total in one region.
     pub(super) fn operate_local_regions(&mut self, item: &ItemView) {
-        let (name, key) = (item.name.clone(), format!("a{}", self.below(12)));
-        let (units, region) = (1 + self.below(3), self.pick(&item.region_list).ordinal);
+        let name = item.name.clone();
+        let key = format!("a{}", self.below(12));
+        let units = 1 + self.below(3);
+        let region = self.pick(&item.region_list).ordinal;
         let command = if self.chance(3) {
             let mut regions = item.regions.clone();
             regions.values_mut().for_each(|plan| plan.floor = self.below(plan.quota + 1));

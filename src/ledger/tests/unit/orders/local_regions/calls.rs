@@ -145,7 +145,8 @@ impl CallDraw<'_> {
     }
 
     fn after_sale(&mut self, at: usize) -> Call {
-        let (purchase, back) = (&self.model.purchases[at], self.back(at));
+        let purchase = &self.model.purchases[at];
+        let back = self.back(at);
         match self.random.below(10) {
             0..2 if purchase.has_units_to_ship() => Call::Ship(at),
             _ if purchase.is_dormant => Call::Return(back),
@@ -207,7 +208,8 @@ impl CallDraw<'_> {
     }
 
     pub(super) fn of_operator(&mut self) -> Call {
-        let (units, region) = (1 + self.random.below(5), self.region());
+        let units = 1 + self.random.below(5);
+        let region = self.region();
         let has_floors = self.model.regions.len() > 1 && !self.model.is_collapsed;
         let named = self.random.chance(50).then_some(region);
         match self.random.below(40) {
@@ -244,7 +246,8 @@ impl CallDraw<'_> {
             left -= units;
         }
         if self.random.chance(20) {
-            let (closed, heir) = (self.region(), self.region());
+            let closed = self.region();
+            let heir = self.region();
             let quota = std::mem::take(&mut quotas[closed]);
             quotas[heir] += quota;
         }

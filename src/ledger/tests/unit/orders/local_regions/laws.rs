@@ -19,7 +19,8 @@ impl CameraShop {
             Precheck::Answer(answer) => Some((units, answer)),
         };
         let (units, answer) = (least.max(1)..).find_map(refusal).expect("stock is finite");
-        let (most, name) = (units - 1, REGIONS[region]);
+        let most = units - 1;
+        let name = REGIONS[region];
         ensure!(most >= least, "{name} cannot buy {least}: {answer:?}");
         let is_exact = match answer {
             Answer::Refused(SoldOut { .. }) => most == 0,
@@ -52,7 +53,8 @@ impl CameraShop {
 
     /// Lets each region in turn buy all that it can, on a ledger that is loaded from the pages.
     pub(super) fn check_sell_out(&mut self, model: &RegionModel) -> Judged {
-        let (mut ledger, mut bought) = (reloaded(&mut self.shop.plain.ledger), Vec::new());
+        let mut ledger = reloaded(&mut self.shop.plain.ledger);
+        let mut bought = Vec::new();
         for region in open_regions(model) {
             let units = self.most_units(&ledger, region, 0)?;
             if units > 0 {
@@ -109,7 +111,8 @@ impl CameraShop {
         let facts = stock.facts.expect("a local read has facts");
         ensure!(facts.shipped == model.shipped(), "{} have shipped: {facts:?}", model.shipped());
         let shelf = model.allowance.map(|allowance| {
-            let (real, shipped) = (model.units - allowance, model.shipped());
+            let real = model.units - allowance;
+            let shipped = model.shipped();
             let short = (model.all_taken() as i64 - real).max(0).unsigned_abs();
             ShelfFigures { shipped, on_hand: real - shipped as i64, allowance, short }
         });

@@ -87,7 +87,8 @@ fn shortest_failure(beginning: &Beginning, mut steps: Vec<u64>) -> String {
 
 #[test]
 fn open_region_buys_at_once_what_the_other_floors_do_not_need() {
-    let (mut seen, mut failures) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut failures = Vec::new();
     for seed in 1..=kit::cases(SEEDS) {
         let mut random = random_of(seed);
         let beginning = Beginning::draw(seed, &mut random);

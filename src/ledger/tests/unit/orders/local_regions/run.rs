@@ -71,8 +71,10 @@ impl Run {
     pub(super) fn step(&mut self, random: &mut Random) -> Judged {
         self.regional.shop.restarts = random.chance(10);
         self.wait(1)?;
-        let (is_upgraded, is_plain) = (self.is_upgraded(), self.model.regions.len() == 1);
-        let (roll, sells_out) = (random.below(100), random.chance(15));
+        let is_upgraded = self.is_upgraded();
+        let is_plain = self.model.regions.len() == 1;
+        let roll = random.below(100);
+        let sells_out = random.chance(15);
         let mut draw = CallDraw { model: &self.model, random };
         let calls = match roll {
             0..8 if !is_upgraded => return self.upgrade(random),
@@ -99,9 +101,11 @@ impl Run {
 
     /// Applies the calls in one entry, and gives the twin those that were granted.
     pub(super) fn enter(&mut self, calls: &[Call]) -> Judged {
-        let (levels, recalls) = (self.regional.levels(), self.regional.shop.recalls);
+        let levels = self.regional.levels();
+        let recalls = self.regional.shop.recalls;
         self.trace.push(format!("{calls:?}"));
-        let (answers, mut granted) = (self.regional.enter(calls), Vec::new());
+        let answers = self.regional.enter(calls);
+        let mut granted = Vec::new();
         for (call, answer) in calls.iter().zip(&answers) {
             if self.judge(call, answer)? {
                 granted.push(call.clone());
@@ -133,7 +137,8 @@ impl Run {
     fn judge(&mut self, call: &Call, answer: &Answer) -> Result<bool, String> {
         let refusal = if let Answer::Refused(why) = answer { Some(why) } else { None };
         self.trace.extend(refusal.map(|why| format!("  {call:?} is refused: {why:?}")));
-        let (verdict, kind) = (self.model.verdict(call), call.kind(&self.model));
+        let verdict = self.model.verdict(call);
+        let kind = call.kind(&self.model);
         if self.is_upgraded() {
             // An operator may have to wait for a transfer from before the upgrade.
             let is_buyer = call.purchase().is_some() || !call.wishes().is_empty();
@@ -148,7 +153,8 @@ impl Run {
         let is_first_layout = kind == "layout" && self.model.regions.len() == 1;
         self.note("regions after a count", is_first_layout && self.model.allowance.is_some());
         self.note("bundle", call.wishes().iter().any(|wish| wish.is_kit));
-        let (units, was_short) = (self.model.units, self.model.balance() < 0);
+        let units = self.model.units;
+        let was_short = self.model.balance() < 0;
         self.model.apply(call);
         // A loss may take the units of any floor.
         if was_short || self.model.units < units {
@@ -255,7 +261,8 @@ impl Run {
     fn upgrade(&mut self, random: &mut Random) -> Judged {
         let ItemView { home, number: item, .. } = self.regional.item();
         let levels = self.regional.levels();
-        let (donor, to) = (random.pick(&levels), random.pick(&levels).bucket);
+        let donor = random.pick(&levels);
+        let to = random.pick(&levels).bucket;
         let if_sent = donor.pairs.iter().find(|pair| pair.peer == to).map_or(0, |pair| pair.sent);
         let from = BucketRef { home, item, bucket: donor.bucket };
         let quantity = donor.lendable.min(3);
@@ -271,7 +278,8 @@ impl Run {
         self.regional.shop.enter(Command::SendStock(send));
         self.model.in_transit = self.regional.in_transit();
         self.note("open transfer", self.model.in_transit > 0);
-        let (units, from) = (self.model.in_transit, donor.bucket);
+        let units = self.model.in_transit;
+        let from = donor.bucket;
         self.trace
             .push(format!("{units} units leave bucket {from} for {to}, and the upgrade follows"));
         for CameraShop { shop, .. } in [&mut self.regional, &mut self.twin] {

@@ -186,7 +186,9 @@ impl CameraShop {
             None => Change::Raise(units),
         };
         let adjust = |change, protect| {
-            let (name, key, reason) = (named(ITEM), self.shop.key(), "van".into());
+            let name = named(ITEM);
+            let key = self.shop.key();
+            let reason = "van".into();
             Command::Adjust(Adjust { name, key, change, reason, only_free: false, protect })
         };
         match *call {
@@ -203,7 +205,8 @@ impl CameraShop {
                 Command::Count(Count { report, ..count })
             }
             Call::Layout(ref plans) if self.has_regions => {
-                let (regions, shards) = (by_name(plans), at_home(plans));
+                let regions = by_name(plans);
+                let shards = at_home(plans);
                 Command::SetLayout(SetLayout { name, item, if_revision, regions, shards })
             }
             Call::Collapse if self.has_regions => Command::Collapse(Collapse { name }),
@@ -230,7 +233,8 @@ impl CameraShop {
     /// Returns the paid units that the shelf lacks, by the time of their purchase. The sequence of
     /// the purchases of one entry, and of an order's lines, is not promised.
     pub(super) fn uncovered(&self) -> BTreeMap<UnixMs, u64> {
-        let (mut cover, mut uncovered) = (ShelfCover::default(), BTreeMap::new());
+        let mut cover = ShelfCover::default();
+        let mut uncovered = BTreeMap::new();
         for PurchaseRecords { head, .. } in &self.purchases {
             let own = self.shop.ledger.hold_view(&head.id, "t").map(|view| *view);
             let sales = self.shop.lines(head).into_iter().chain(own);

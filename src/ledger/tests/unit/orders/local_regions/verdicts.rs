@@ -51,13 +51,16 @@ impl RegionModel {
         }
         let mut next = self.clone();
         next.apply(call);
-        let (before, after) = (self.each(RegionModel::taken), next.each(RegionModel::taken));
+        let before = self.each(RegionModel::taken);
+        let after = next.each(RegionModel::taken);
         let Some(back) = call.write_off() else { return self.of_trade(&before, &after) };
         let region = self.purchases[back.purchase].lines[back.line].region;
-        let (mut without, mut with) = (before.clone(), after.clone());
+        let mut without = before.clone();
+        let mut with = after.clone();
         without[region] -= back.units;
         with[region] += back.units;
-        let (first, last) = (self.of_trade(&without, &after), self.of_trade(&before, &with));
+        let first = self.of_trade(&without, &after);
+        let last = self.of_trade(&before, &with);
         if first == last { first } else { Verdict::Either }
     }
 
