@@ -75,6 +75,12 @@ impl ItemView {
         seed_of(self.number, region)
     }
 
+    /// Returns whether every bucket is on the home shard.
+    #[doc(hidden)]
+    pub fn is_on_one_shard(&self) -> bool {
+        self.buckets.iter().all(|place| place.shard == self.home_shard())
+    }
+
     /// Returns the shards whose copies have not acknowledged [`ItemView::config`].
     pub fn behind(&self) -> impl Iterator<Item = ShardId> {
         self.copies.iter().filter(|copy| copy.revision < self.config).map(|copy| copy.shard)

@@ -74,7 +74,12 @@ impl Ledger {
         record.home.is_some()
             && buckets > 1
             && buckets == record.regions.len()
-            && record.layout.iter().all(|place| place.shard == self.context.shard)
+            && self.has_all_buckets(item)
+    }
+
+    /// Returns whether every bucket of an item is on this shard.
+    pub(crate) fn has_all_buckets(&self, item: &StoredItem) -> bool {
+        item.record.layout.iter().all(|place| place.shard == self.context.shard)
     }
 
     /// Derives [`Bucket::is_pooled`] for an item whose layout may have changed.

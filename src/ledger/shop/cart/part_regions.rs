@@ -51,8 +51,7 @@ impl Ledger {
     pub fn region_for_part(&self, part: NameRef<'_>, of_bundle: &str) -> Option<String> {
         let (_, item) = self.named(part)?;
         let region = item.region(Some(of_bundle))?;
-        let is_all_here = item.record.layout.iter().all(|it| it.shard == self.context.shard);
-        (is_all_here && !region.default).then(|| of_bundle.to_owned())
+        (self.has_all_buckets(item) && !region.default).then(|| of_bundle.to_owned())
     }
 
     /// As [`Ledger::region_for_part`], for a bundle of this shard whose line names `region`.

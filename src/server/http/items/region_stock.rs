@@ -38,8 +38,7 @@ pub(super) fn part_region<'a>(
     part: &'a ItemView,
     of_bundle: &'a str,
 ) -> &'a str {
-    let home = part.home_shard();
-    let is_local = part.buckets.iter().all(|bucket| bucket.shard == home);
+    let is_local = part.is_on_one_shard();
     let has_region = part.region_list.iter().any(|region| region.name == of_bundle);
     if is_local && has_region && state.node.schema() >= Rule::PartTakesRegionOfLine.since() {
         of_bundle

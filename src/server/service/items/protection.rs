@@ -30,8 +30,7 @@ impl ItemSteps<'_> {
     /// that it is sold out.
     pub(crate) async fn await_protection(&self, item: &ItemView) -> Result<(), ItemError> {
         // Such an item has no pledge. Its units off sale are an excess, which no transfer ends.
-        let is_on_one_shard = item.buckets.iter().all(|place| place.shard == item.home_shard());
-        if item.is_collapsed() || is_on_one_shard {
+        if item.is_collapsed() || item.is_on_one_shard() {
             return Ok(());
         }
         loop {
