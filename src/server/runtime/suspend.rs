@@ -45,6 +45,13 @@ pub(crate) fn since(from: Instant) -> Duration {
     with_history(|history| history.between(from, history.now())).unwrap_or_default()
 }
 
+/// Returns the age at `now` of a reading from `from`. Unlike [`elapsed`], it takes any `now`, and
+/// counts every suspension up to the present.
+pub(crate) fn age(from: Instant, now: Instant) -> Duration {
+    let awake = if now > from { now - from } else { Duration::ZERO };
+    awake + since(from)
+}
+
 /// The suspensions that this process has seen.
 struct Suspensions {
     origin: Instant,

@@ -9,7 +9,6 @@ use parking_lot::RwLock;
 
 use super::verdict_cache::{ITEMS_MAX, VerdictKey};
 use crate::runtime::{Instant, suspend};
-use crate::shard::time_between;
 
 /// The proof that an item was sold out in a region.
 #[derive(Debug)]
@@ -24,8 +23,7 @@ pub(super) struct KeptVerdict {
 
 impl KeptVerdict {
     pub(super) fn age(&self, now: Instant) -> Duration {
-        let awake = time_between(self.requested_at, now);
-        self.age_at_request.saturating_add(awake + suspend::since(self.requested_at))
+        self.age_at_request.saturating_add(suspend::age(self.requested_at, now))
     }
 }
 

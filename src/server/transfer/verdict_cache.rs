@@ -11,7 +11,6 @@ use tokio::sync::Mutex as AsyncMutex;
 use super::waiters::TransferLimits;
 use crate::routing::{BucketResponse, StockFinding};
 use crate::runtime::{Instant, suspend};
-use crate::shard::time_between;
 
 /// The cache is cleared when it exceeds this many entries.
 pub(super) const ITEMS_MAX: usize = 4_096;
@@ -48,8 +47,7 @@ impl VerdictCache {
 
 impl CachedVerdict {
     fn age(&self, now: Instant) -> Duration {
-        let awake = time_between(self.first_ended, now);
-        awake + suspend::since(self.first_ended)
+        suspend::age(self.first_ended, now)
     }
 
     pub(super) fn response(&self, now: Instant) -> BucketResponse {

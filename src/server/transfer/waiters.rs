@@ -16,7 +16,6 @@ use tokio::sync::oneshot;
 use super::evidence::Evidence;
 use crate::routing::Rank;
 use crate::runtime::{Instant, suspend};
-use crate::shard::time_between;
 
 /// Limits on waiting for stock, sold-out verdicts and units in transit.
 #[derive(Debug, Clone, Copy)]
@@ -93,8 +92,7 @@ pub(crate) struct SoldOutVerdict {
 
 impl SoldOutVerdict {
     fn age(&self, now: Instant) -> Duration {
-        let since = time_between(self.requested_at, now);
-        self.age + since + suspend::since(self.requested_at)
+        self.age + suspend::age(self.requested_at, now)
     }
 
     /// Returns whether nothing was free at some moment after `arrived`.
