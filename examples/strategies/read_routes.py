@@ -31,7 +31,7 @@ QUERIES = {
     ],
     "/v1/items/{item}/adjustments": ["", "reason=theft"],
     "/v1/items/{item}/availability": ["", "consistency=linearizable"],
-    "/v1/orders": ["reference=o1", "unshipped=true"],
+    "/v1/orders": ["reference=o1", "unshipped=true", "limit=100", "state=held", "state=released"],
     "/v1/receipts/{key}": ["order=true&buyer=b0"],
     "/v1/sales-history": ["", "item=hot"],
     "/v1/stock": ["", "order=busy", "prefix=sku-9", "includes=rare"],

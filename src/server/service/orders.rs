@@ -2,13 +2,16 @@
 
 use futures_util::future::try_join_all;
 use holdfast_ledger::shop::cart::CartOrder;
-use holdfast_ledger::shop::order::{ChangeObstacle, FoundOrders, OrderPosition, ShelfCover};
+use holdfast_ledger::shop::order::{
+    ChangeObstacle, FoundOrders, OrderPosition, OrderScan, ShelfCover,
+};
 use holdfast_ledger::{
     Answer, BucketRef, ChangeOrder, Command, HoldId, HoldView, Ledger, Mode, OrderBook,
     PauseReason, Refusal, SetMode, SetOrderBook,
 };
 
 use super::gateway::{FailedReply, Gateway, Origin};
+use super::reads::pace::ReadPace;
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Outcome};
 
@@ -154,6 +157,29 @@ impl Gateway {
         self.read_local(self.home_of(OrderBook::of(tenant)), |it| {
             it.unshipped_orders(tenant, after, limit)
         })
+    }
+
+    /// Runs the steps of a scan on this node's replica, if it has one.
+    pub(crate) async fn scan_orders(
+        &self,
+        tenant: &str,
+        mut scan: OrderScan,
+        deadline: Instant,
+    ) -> Option<FoundOrders> {
+        let home = self.home_of(OrderBook::of(tenant));
+        let mut pace = ReadPace::before(deadline);
+        loop {
+            if let Some(page) = self.read_local(home, |it| it.scan_orders(tenant, &mut scan))? {
+                return Some(page);
+            }
+            pace.end_step().await;
+        }
+    }
+
+    /// Returns whether this node's replica has filed or forgotten a paid order of the tenant.
+    pub(crate) fn has_old_orders(&self, tenant: &str) -> bool {
+        let book = OrderBook::of(tenant);
+        self.has_old_sales(&[self.home_of(book)], book)
     }
 
     /// Returns a function that runs `ShelfCover::short` on this node's replicas.

@@ -7,6 +7,7 @@
 pub(crate) mod clerk;
 mod features;
 mod lasting;
+mod listing;
 mod money;
 mod refusals;
 pub(crate) mod restore;
@@ -52,6 +53,7 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     features::choice_takes_the_credit_of_a_short_item_last,
     features::change_adds_no_line_of_a_draw_or_a_spread_item,
     features::events_and_movements_tell_one_change,
+    listing::orders_are_listed_newest_first_and_by_state,
     money::line_has_the_deadline_of_its_order,
     money::every_page_marks_the_units_that_the_shelf_lacks,
     money::deletion_names_its_sales_and_their_orders_say_so,

@@ -91,6 +91,8 @@ async fn longest_order_reaches_every_shard(fleet: &Fleet, items: &[&str]) {
     }
     let found = fleet.read(2, "/v1/orders?reference=pay-7").await.body;
     assert_eq!(each(&found["orders"][0]["lines"], "came_back"), json!(vec![1; 32]), "{found}");
+    let listed = fleet.read(3, "/v1/orders?state=returned&limit=1").await.body;
+    assert_eq!(each(&listed["orders"][0]["lines"], "id"), each(&placed["lines"], "id"), "{listed}");
 }
 
 /// Returns an order of one `item` and some units of a second one.

@@ -67,6 +67,11 @@ impl RecordSummary {
         self.status == RecordStatus::Held && now >= self.expires_at
     }
 
+    /// Returns the status at `now`. A due hold counts as expired.
+    pub(crate) fn status_at(&self, now: u64) -> RecordStatus {
+        if self.is_due(now) { RecordStatus::Expired } else { self.status }
+    }
+
     #[cfg(test)]
     pub(crate) fn of(record: &super::HoldRecord<'_>) -> RecordSummary {
         RecordSummary {

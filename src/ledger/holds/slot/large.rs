@@ -47,6 +47,13 @@ impl LargeSlot {
         &self.segments[first..]
     }
 
+    /// Returns the sequence and the bytes of the last record below the sequence `end`.
+    pub(super) fn record_before(&self, end: u64) -> Option<(u64, &[u8])> {
+        let following = segment_of(end).saturating_add(1);
+        let (Ok(count) | Err(count)) = self.find_segment(following);
+        self.segments[..count].iter().rev().find_map(|segment| segment.record_before(end))
+    }
+
     #[inline]
     pub(super) fn segment(&self, number: u64) -> Option<&SlotSegment> {
         self.segments.get(self.find_segment(number).ok()?).map(Box::as_ref)

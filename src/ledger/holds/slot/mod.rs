@@ -126,6 +126,17 @@ impl HoldSlot {
         all.filter_map(|(sequence, bytes)| Some((sequence, RecordSummary::read(bytes)?)))
     }
 
+    /// Returns the last record below the sequence `end`.
+    pub(crate) fn summary_before(&self, end: u64) -> Option<(u64, RecordSummary)> {
+        #[cfg(test)]
+        crate::tests::read_counter::note_record_read();
+        let (sequence, bytes) = match &self.form {
+            Small(_) => self.bytes_from(0).take_while(|(sequence, _)| *sequence < end).last(),
+            Large(large) => large.record_before(end),
+        }?;
+        Some((sequence, RecordSummary::read(bytes)?))
+    }
+
     /// Returns the first record that is not compacted, and remembers its position.
     pub(crate) fn first_receipt(&mut self) -> Option<(u64, RecordSummary)> {
         let first = self.summaries_from(self.forget_from).find(|(_, summary)| !summary.compacted);

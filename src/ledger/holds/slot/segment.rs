@@ -53,6 +53,19 @@ impl SlotSegment {
         })
     }
 
+    /// Returns the sequence and the bytes of the last record below the sequence `end`.
+    pub(crate) fn record_before(&self, end: u64) -> Option<(u64, &[u8])> {
+        let first = self.number.saturating_mul(SEGMENT_RECORDS);
+        let chunks = end.saturating_sub(first).min(SEGMENT_RECORDS).div_ceil(CHUNK_RECORDS);
+        (0..chunks).rev().find_map(|number| {
+            let start = first.saturating_add(number.saturating_mul(CHUNK_RECORDS));
+            chunk::entries(self.chunk(start))
+                .map(|(position, record)| (start.saturating_add(position), record))
+                .take_while(|(sequence, _)| *sequence < end)
+                .last()
+        })
+    }
+
     // Expiry runs.
 
     pub(crate) fn run_of(&self, sequence: u64) -> Option<usize> {

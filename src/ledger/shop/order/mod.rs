@@ -26,6 +26,7 @@
 //! | `typed.rs` | an order and its lines, as the rules see them | for the lines |
 //! | `placement.rs` | the placement of an order, and its retry | no |
 //! | `references.rs` | the search by `reference` | no |
+//! | `listing.rs` | the list of all orders, newest first | no |
 //! | `payment.rs` | the deadline of a payment | no |
 //! | `renewal.rs` | the repeat of an expired order | no |
 //! | `rows.rs` | the records that are forgotten together | for the lines |
@@ -49,6 +50,7 @@ pub(crate) mod distant;
 pub(crate) mod erased;
 pub(crate) mod handover;
 mod late;
+mod listing;
 mod locations;
 mod lost_change;
 pub(crate) mod payment;
@@ -63,6 +65,7 @@ pub(crate) mod unshipped;
 
 pub use self::book::OrderBook;
 pub use self::carried::Carried;
+pub use self::listing::{OrderScan, SCANNED_ORDERS_MAX};
 pub use self::locations::LOCATIONS_MAX;
 pub use self::lost_change::ChangeObstacle;
 pub use self::payment::PAYMENT_MS_MAX;

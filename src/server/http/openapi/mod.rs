@@ -85,7 +85,10 @@ pub fn document() -> OpenApi {
         .build();
     let spdx = "Apache-2.0 OR MIT";
     let license = LicenseBuilder::new().name(spdx).identifier(Some(spdx)).build();
-    let info = InfoBuilder::new().title("Holdfast").version("1").description(Some(INTRODUCTION));
+    let info = InfoBuilder::new()
+        .title("Holdfast")
+        .version(env!("CARGO_PKG_VERSION"))
+        .description(Some(INTRODUCTION));
     let info = info.license(Some(license));
     let document =
         OpenApiBuilder::new().info(info).servers(Some(servers())).tags(Some(tags::all()));

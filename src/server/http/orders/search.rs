@@ -1,10 +1,10 @@
-//! Finds orders by their reference, or those to ship, in this node's replica once that is as fresh
-//! as requested.
+//! Lists the newest orders, those with a reference, or those to ship. The pages come from this
+//! node's replica, once that is as fresh as requested.
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::shop::order::OrderPosition;
-use holdfast_ledger::{HoldView, OrderBook, Query};
+use holdfast_ledger::shop::order::{FoundOrders, OrderPosition, OrderScan};
+use holdfast_ledger::{HoldState, HoldView, OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -13,8 +13,8 @@ use crate::http::holds::bodies::HoldBody;
 use crate::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
-use crate::http::request::HttpCall;
 use crate::http::request::fields::is_text;
+use crate::http::request::{HttpCall, Parameters};
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
 use crate::shard::Consistency;
@@ -23,7 +23,15 @@ use crate::shard::Consistency;
 pub(crate) const PAGE_ORDERS_MAX: u32 = 100;
 /// The most pages of one call that turn out to have only shipped orders.
 const EMPTY_PAGES_MAX: usize = 8;
-const PARAMETERS: [&str; 5] = ["reference", "unshipped", "limit", "cursor", "consistency"];
+const PARAMETERS: [&str; 6] = ["state", "reference", "unshipped", "limit", "cursor", "consistency"];
+/// The states of an order. Only a single hold can wait.
+const STATES: [HoldState; 5] = [
+    HoldState::Held,
+    HoldState::Sold,
+    HoldState::Released,
+    HoldState::Expired,
+    HoldState::Returned,
+];
 
 /// A page of orders.
 #[derive(Serialize, ToSchema)]
@@ -31,26 +39,63 @@ const PARAMETERS: [&str; 5] = ["reference", "unshipped", "limit", "cursor", "con
 pub(crate) struct OrderPage {
     /// The orders with their lines. A `reference` finds replaced and ended ones too.
     orders: Vec<HoldBody>,
-    /// The cursor of the next page; absent on the last. A page ends early after 1,000 lines.
+    #[doc = "The cursor of the next page; absent on the last. A page ends early after 1,000 lines, \
+             or after reading 50,000 orders, so it may be empty although more follow."]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     next_cursor: Option<String>,
+    #[doc = "Present if the list leaves out paid orders that are past their retention. Filed ones \
+             are found by their `reference`, their id or their buyer."]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    omits_old_sales: bool,
+}
+
+/// The orders that a call asks for.
+#[derive(Debug, Clone, Copy)]
+enum OrderFilter<'a> {
+    /// All orders in memory, or those in one state.
+    Newest(Option<HoldState>),
+    Reference(&'a str),
+    Unshipped,
+}
+
+impl<'a> OrderFilter<'a> {
+    fn read(parameters: &'a Parameters) -> Result<OrderFilter<'a>, HttpError> {
+        let state = parameters.text("state");
+        match (state, parameters.text("reference"), parameters.flag("unshipped")?) {
+            (None, None, false) => Ok(OrderFilter::Newest(None)),
+            (Some(word), None, false) => {
+                let state = STATES.into_iter().find(|state| state.word() == word);
+                let rule = "held, sold, released, expired or returned";
+                let state = state.ok_or_else(|| parameters.wrong("state", rule))?;
+                Ok(OrderFilter::Newest(Some(state)))
+            }
+            (None, Some(text), false) if is_text(text, NOTE_BYTES_MAX) => {
+                Ok(OrderFilter::Reference(text))
+            }
+            (None, Some(_), false) => Err(parameters.wrong("reference", "1 to 128 bytes of text")),
+            (None, None, true) => Ok(OrderFilter::Unshipped),
+            (_, _, _) => Err(HttpError::malformed(
+                "This call takes only one of the query parameters `state`, `reference` and \
+                 `unshipped=true`.",
+            )),
+        }
+    }
+
+    /// Returns whether the list lacks paid orders once they have left memory.
+    fn omits_old_sales(self) -> bool {
+        matches!(self, OrderFilter::Newest(None | Some(HoldState::Sold | HoldState::Returned)))
+    }
 }
 
 /// `GET /v1/orders`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&PARAMETERS)?;
-    let literal = call.literal_query(&PARAMETERS);
-    let detail = "This call needs either the query parameter `reference`, of 1 to 128 bytes, or \
-                  `unshipped=true`. A buyer's orders are among `/v1/holds?buyer=…`.";
-    let spaced = parameters.text("reference");
-    match (spaced, parameters.flag("unshipped")?) {
-        (Some(text), false) if is_text(text, NOTE_BYTES_MAX) => {}
-        (None, true) => {
-            let instead = "Here, `/v1/holds?unshipped=true` lists the lines, each with its `cart`.";
-            state.require_one_home("The list of orders to ship", instead)?;
-        }
-        (_, _) => return Err(HttpError::malformed(detail)),
+    let mut filter = OrderFilter::read(&parameters)?;
+    if matches!(filter, OrderFilter::Unshipped) {
+        let instead = "Here, `/v1/holds?unshipped=true` lists the lines, each with its `cart`.";
+        state.require_one_home("The list of orders to ship", instead)?;
     }
     let limit = parameters.limit_to(PAGE_ORDERS_MAX, PAGE_ORDERS_MAX)? as usize;
     let wrong = || parameters.wrong("cursor", "the `next_cursor` of the previous page");
@@ -60,31 +105,25 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let tenant = call.tenant()?;
     let book = Query::Item(OrderBook::of(tenant).owned());
     let (_, origin) = state.find(call, book, consistency).await?;
-    state.reach(&origin, call.deadline()?).await?;
     let deadline = call.deadline()?;
-    let failed = |reply| HttpError::from(reply).for_read();
-    let find = |text, page| state.gateway.find_orders((tenant, text), page, deadline);
+    state.reach(&origin, deadline).await?;
+
     // A raw `+` is a plus if that finds an order, and a space otherwise.
-    let reference = match literal.as_ref().and_then(|it| it.text("reference")) {
-        Some(text) if !find(text, (None, 1)).await.map_err(failed)?.orders.is_empty() => Some(text),
-        Some(_) | None => spaced,
-    };
+    let literal = call.literal_query(&PARAMETERS);
+    if let Some(text) = literal.as_ref().and_then(|it| it.text("reference")) {
+        let with_plus = OrderFilter::Reference(text);
+        if !find(state, call, with_plus, None, 1).await?.orders.is_empty() {
+            filter = with_plus;
+        }
+    }
     let mut page = Vec::new();
     // Only the leaders of distant lines prove that those have shipped.
-    let judges_lines = reference.is_none() && consistency != Consistency::Local;
+    let judges_lines =
+        matches!(filter, OrderFilter::Unshipped) && consistency != Consistency::Local;
     for _ in 0..EMPTY_PAGES_MAX {
-        let found = match reference {
-            Some(reference) => find(reference, (from, limit)).await.map_err(failed)?,
-            None => state
-                .gateway
-                .unshipped_orders(tenant, from, limit)
-                .ok_or_else(HttpError::late_read)?,
-        };
-        let lines = state
-            .gateway
-            .lines_of_all(&found.orders, consistency, deadline)
-            .await
-            .map_err(failed)?;
+        let found = find(state, call, filter, from, limit).await?;
+        let lines = state.gateway.lines_of_all(&found.orders, consistency, deadline).await;
+        let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
         page = found.orders.into_iter().zip(lines).collect();
         from = found.next;
         if judges_lines {
@@ -94,6 +133,46 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
             break;
         }
     }
+    let page = OrderPage {
+        orders: bodies_of(state, call, page),
+        next_cursor: from.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence)),
+        omits_old_sales: filter.omits_old_sales() && state.gateway.has_old_orders(tenant),
+    };
+    Ok(response::json(StatusCode::OK, &page, &origin))
+}
+
+/// Reads one page from this node's replica.
+async fn find(
+    state: &HttpState,
+    call: &HttpCall,
+    filter: OrderFilter<'_>,
+    from: Option<OrderPosition>,
+    limit: usize,
+) -> Result<FoundOrders, HttpError> {
+    let gateway = &state.gateway;
+    let tenant = call.tenant()?;
+    let deadline = call.deadline()?;
+    match filter {
+        OrderFilter::Newest(wanted) => {
+            let scan = OrderScan::new(wanted, from, limit);
+            gateway.scan_orders(tenant, scan, deadline).await.ok_or_else(HttpError::late_read)
+        }
+        OrderFilter::Reference(text) => {
+            let found = gateway.find_orders((tenant, text), (from, limit), deadline).await;
+            found.map_err(|reply| HttpError::from(reply).for_read())
+        }
+        OrderFilter::Unshipped => {
+            gateway.unshipped_orders(tenant, from, limit).ok_or_else(HttpError::late_read)
+        }
+    }
+}
+
+/// Shows orders with their lines, and marks the units that the shelf lacks.
+fn bodies_of(
+    state: &HttpState,
+    call: &HttpCall,
+    orders: Vec<(HoldView, Option<Vec<HoldView>>)>,
+) -> Vec<HoldBody> {
     let mut cover = state.gateway.shelf_cover();
     let body = |(order, lines): (HoldView, Option<Vec<HoldView>>)| {
         let shown = lines.as_deref().unwrap_or_default();
@@ -104,22 +183,24 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         body.lines.iter_mut().flatten().zip(short).for_each(|(line, units)| line.mark_short(units));
         body
     };
-    let orders = page.into_iter().map(body).collect();
-    let next_cursor = from.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));
-    Ok(response::json(StatusCode::OK, &OrderPage { orders, next_cursor }, &origin))
+    orders.into_iter().map(body).collect()
 }
 
 pub(crate) fn list_doc() -> RouteDoc {
-    let reference = "The exact `reference` of the order, or of its confirm; newest first. Required \
-                     without `unshipped`.";
+    let state = "Lists only the orders in this state. Follow `next_cursor` until it is absent, \
+                 also after an empty page.";
+    let reference =
+        "The exact `reference` of the order, or of its confirm. Finds filed orders too.";
     let unshipped = "Lists the paid orders of which a line has units `to_ship`, oldest first. \
                      Follow `next_cursor` until it is absent. Needs `--shop`.";
-    RouteDoc::read("orders", "Finds orders by their reference, or lists those to ship")
+    // Generated clients pass the parameters by position, so a new one comes last.
+    RouteDoc::read("orders", "Lists orders: the newest, by state, by reference, or those to ship")
         .with(query("reference", text(), reference))
         .with(query("unshipped", one_of(&["true", "false"]), unshipped))
         .with(query("limit", integer(1, PAGE_ORDERS_MAX.into()), "The page size; 100 by default."))
         .with(cursor())
         .with(consistency())
+        .with(query("state", one_of(&STATES.map(HoldState::word)), state))
         .returns::<OrderPage>(200, "A page.")
         .or(&[ProblemKind::ClusterRefused])
 }

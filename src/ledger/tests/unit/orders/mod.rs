@@ -13,6 +13,8 @@ mod filing;
 #[cfg(test)]
 mod history;
 #[cfg(test)]
+mod listing;
+#[cfg(test)]
 mod local_regions;
 #[cfg(test)]
 mod model;

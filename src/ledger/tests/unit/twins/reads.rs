@@ -143,6 +143,10 @@ impl Twins {
         self.agree(tenant, |it| it.tenants_with_items().any(|name| name == tenant));
         self.agree(tenant, |it| (it.has_book(tenant), it.find_orders((tenant, "o7"), None, 9)));
         self.agree(tenant, |it| it.unshipped_orders(tenant, None, 100).orders);
+        self.agree(tenant, |it| {
+            let mut scan = crate::shop::order::OrderScan::new(None, None, 100);
+            std::iter::repeat_with(|| it.scan_orders(tenant, &mut scan)).flatten().next()
+        });
         self.agree(tenant, |it| it.shards_with_copies(tenant));
         let pass = NameRef { tenant, item: "Pass" };
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
