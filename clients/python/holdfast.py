@@ -2291,6 +2291,10 @@ class _BaseClient(ABC):
         query = _members(buyer=_text("buyer", buyer), state=state)
         return self._list("/v1/holds", "holds", query, _hold)
 
+    def list_orders(self, *, state: str | None = None) -> AsyncIterator[Hold]:
+        """Lists the orders, newest first, without filed ones. Raises `HoldfastError`."""
+        return self._list("/v1/orders", "orders", _members(state=state, limit=100), _hold)
+
     def find_orders(self, reference: str) -> AsyncIterator[Hold]:
         """Lists the orders with this reference, newest first. Raises `HoldfastError`."""
         query = {"reference": _text("reference", reference), "limit": 100}
@@ -3424,6 +3428,7 @@ class Client:
     list_stock = _iterating(_BaseClient.list_stock)
     list_holds = _iterating(_BaseClient.list_holds)
     holds_of = _iterating(_BaseClient.holds_of)
+    list_orders = _iterating(_BaseClient.list_orders)
     find_orders = _iterating(_BaseClient.find_orders)
     orders_to_ship = _iterating(_BaseClient.orders_to_ship)
     list_unshipped = _iterating(_BaseClient.list_unshipped)

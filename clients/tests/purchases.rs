@@ -61,6 +61,10 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "list_unshipped" => {
             list(options.item.iter().fold(filter(options).unshipped(), HoldFilter::of_item)).await
         }
+        "list_orders" => {
+            let state = Deserialize::deserialize(&options.state).expect("a state");
+            typed(client.list_orders(state).collect().await)
+        }
         "find_orders" => typed(client.find_orders(name).collect().await),
         "order_book" => typed(client.order_book().await),
         "put_order_book" => {

@@ -57,6 +57,13 @@ def test_simultaneous_orders_share_batches_and_are_found_on_all_pages(shop_node,
     assert len(proxy.requests) < len(calls)
     assert all(has(it["hold"], {"lines": [X]}) for it in results if it["outcome"] == "held")
     assert len(run(shop, language, call("find_orders", "r"))) == 101
+    paid = next(it["hold"]["id"] for it in results if it["outcome"] == "held")
+    shop.client.confirm(paid, key="pay")
+    filters = [{}, {"state": "held"}, {"state": "sold"}]
+    every, held, sold = run(shop, language, *(call("list_orders", **it) for it in filters))
+    assert (len(every), len(held), [it["id"] for it in sold]) == (101, 100, [paid])
+    times = [it["placed_at"] for it in every]
+    assert times == sorted(times, reverse=True)
 
 
 @each_implementation

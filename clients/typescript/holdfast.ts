@@ -2254,6 +2254,13 @@ export class Client {
     yield* this.#list<Hold>("/v1/holds", "holds", { item, ...filter });
   }
 
+  /** Lists the orders, newest first, without filed ones. */
+  async *listOrders(
+    options: { state?: Exclude<Hold["state"], "waiting"> } = {},
+  ): AsyncGenerator<Hold> {
+    yield* this.#list<Hold>("/v1/orders", "orders", { ...filters(options, ["state"]), limit: 100 });
+  }
+
   /** Lists the orders with this reference, newest first. */
   async *findOrders(reference: string): AsyncGenerator<Hold> {
     yield* this.#list<Hold>("/v1/orders", "orders", { reference, limit: 100 });

@@ -207,7 +207,10 @@ impl PageArgs {
             entries.append(&mut decode(&page[member])?);
             cursor = next_cursor(&page).map(str::to_owned);
             if entries.len() >= self.limit as usize || cursor.is_none() {
-                return Ok(without_nulls(json!({member: entries, "next_cursor": cursor})));
+                let omits = &page["omits_old_sales"];
+                let joined =
+                    json!({member: entries, "next_cursor": cursor, "omits_old_sales": omits});
+                return Ok(without_nulls(joined));
             }
         }
     }

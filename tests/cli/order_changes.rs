@@ -27,6 +27,24 @@ fn of_lines(order: &Value, member: &str) -> Value {
 }
 
 #[test]
+fn list_shows_who_holds_what_and_joins_its_pages() {
+    let shop = open();
+    paid(&shop, "o1", "--line M=1");
+    let held = shop.order("place --buyer bob --reference o2 --line set=1 --line L=2");
+    let list = shop.says("order list --state held", 0, &["set=1, L=2", "expires_at"]);
+    assert_eq!(row(&list, "bob")[..4], [id(&held), "held", "bob", "o2"]);
+    assert!(!list.contains("ann"), "{list}");
+
+    let first = shop.order("list --limit 1");
+    let cursor = first["next_cursor"].as_str().expect("a cursor");
+    shop.says("order list --limit 1", 0, &[&format!("more: --cursor {cursor}")]);
+    let rest = shop.order(&format!("list --cursor {cursor}"));
+    let joined = [&first, &rest].map(|page| page["orders"][0]["reference"].clone());
+    assert_eq!((joined, &rest["next_cursor"]), ([json!("o2"), json!("o1")], &Value::Null));
+    shop.says("order list --state sold --unshipped", 2, &["cannot be used with"]);
+}
+
+#[test]
 fn change_mixes_shipped_and_unshipped_returns_acts_once_and_the_books_follow() {
     let shop = open();
     let order = paid(&shop, "o7", "--line M=2 --line set=1");

@@ -1,6 +1,7 @@
 //! `holdfast order`: places, changes and finds orders, by their number or their id.
 
 mod change;
+mod list;
 mod lookup;
 mod place;
 mod rules;
@@ -12,7 +13,7 @@ use holdfast_client::{ReturnOrder, Step, path_segment};
 
 use super::hold::HoldArgs;
 use super::parse::whole_ms;
-use super::request::{KeyArg, PageArgs};
+use super::request::KeyArg;
 use super::{CliError, GlobalArgs};
 use lookup::{OrderArg, OrderStage};
 
@@ -56,18 +57,14 @@ pub(super) enum OrderVerb {
 
 For a buyer's orders, use `holdfast hold list --buyer`.")]
     Find(OrderArg),
-    /// List the lines to pack, the oldest order first. Needs a --shop cluster.
-    #[command(after_help = "Example:
+    /// List the orders, the newest first, or the lines to pack.
+    #[command(after_help = "Examples:
+  holdfast order list
+  holdfast order list --state held    # who has the units that are held
   holdfast order list --unshipped
 
-Then give `holdfast order ship` each order's id, line_count and unit_count.")]
-    List {
-        /// List the orders that have units to ship.
-        #[arg(long, required = true)]
-        unshipped: bool,
-        #[command(flatten)]
-        page: PageArgs,
-    },
+After --unshipped, give `holdfast order ship` each order's id, line_count and unit_count.")]
+    List(list::OrderListArgs),
     /// Extend an order's deadline, within the limits of `order rules` and of its items.
     #[command(after_help = "Example:
   holdfast order extend o7 --ttl-ms 300000")]
@@ -159,7 +156,7 @@ impl OrderVerb {
             OrderVerb::Edit(edit) => Box::pin(edit.run(client, console)).await,
             OrderVerb::Exchange(exchange) => Box::pin(exchange.run(client, console)).await,
             OrderVerb::Change(change) => Box::pin(change.run(client, console)).await,
-            OrderVerb::List { page, .. } => ship::list(client, console, page).await,
+            OrderVerb::List(list) => list.run(client, console).await,
             OrderVerb::Show(order) => {
                 let mut bodies = Vec::new();
                 for order in order.with_exchanges(client, OrderStage::Any).await? {

@@ -1,17 +1,14 @@
-//! `holdfast order list --unshipped` and `ship`: the pick list, and the report of a parcel.
+//! `holdfast order ship`: the report of a parcel.
 
 use clap::Args;
-use holdfast_client::{ChangeCall, Client, PAGE_ORDERS_MAX, Reservation, ReservationState};
-use serde_json::{Value, json};
+use holdfast_client::{ChangeCall, Client, Reservation, ReservationState};
 
 use super::lookup::{OrderArg, OrderStage, is_emptied};
-use super::view::{line_row, note_undeliverable, note_unshipped, print_with_exchanges};
+use super::view::{note_unshipped, print_with_exchanges};
 use crate::CliError;
 use crate::hold::{ALREADY_DONE, send_change};
-use crate::output::format::counted;
-use crate::output::{Console, present, rows};
-use crate::request::{PageArgs, next_cursor, repeatable};
-use crate::response::decode;
+use crate::output::Console;
+use crate::request::repeatable;
 
 #[derive(Debug, Args)]
 pub(crate) struct ShipOrderArgs {
@@ -75,43 +72,4 @@ impl ShipOrderArgs {
         print_with_exchanges(console, bodies);
         Ok(())
     }
-}
-
-pub(super) async fn list(
-    client: &Client,
-    console: Console,
-    page: PageArgs,
-) -> Result<(), CliError> {
-    let body = page.joined(client, "/v1/orders?unshipped=true", "orders", PAGE_ORDERS_MAX).await?;
-    let orders: Vec<Reservation> = decode(&body["orders"])?;
-    let picks = Vec::from_iter(orders.iter().flat_map(pick_rows));
-    let mut columns =
-        vec!["id", "reference", "buyer", "line_count", "unit_count", "item", "to_ship"];
-    columns.extend(present(&picks, &["units", "included", "short"]));
-    console.data(&body, || rows(&picks, &columns));
-    orders.iter().for_each(|order| note_undeliverable(console, order));
-    if let waiting @ 1.. = orders.iter().filter(|order| order.short > 0).count() {
-        let orders = counted(waiting, "order");
-        console.message(&format!("note: {orders} should wait, because units are `short`"));
-    }
-    if let Some(next) = next_cursor(&body) {
-        console.message(&format!("more: --cursor {next}"));
-    }
-    Ok(())
-}
-
-/// Returns a row for each line to pack. An order with an erased or a distant line may have none,
-/// and still needs its `ship`.
-fn pick_rows(order: &Reservation) -> Vec<Value> {
-    let lines = order.lines.iter().filter(|line| line.to_ship > Some(0) || line.short > 0);
-    let mut picks = Vec::from_iter(lines.map(line_row));
-    picks.resize(picks.len().max(1), Value::Null);
-    for pick in &mut picks {
-        pick["id"] = json!(order.id);
-        pick["reference"] = json!(order.reference);
-        pick["buyer"] = json!(order.buyer);
-        pick["line_count"] = json!(order.line_count);
-        pick["unit_count"] = json!(order.unit_count);
-    }
-    picks
 }

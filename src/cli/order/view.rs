@@ -86,17 +86,22 @@ pub(super) fn print_list(console: Console, orders: &[Reservation]) {
 
 /// Tabulates orders with enough of each to tell them apart.
 pub(super) fn order_table<'a>(orders: impl IntoIterator<Item = &'a Reservation>) -> Table {
-    let row = |order: &Reservation| {
-        let state = match order.replaced_by {
-            Some(_) => "replaced".into(),
-            None if super::lookup::is_exchanged(order) => "exchanged".into(),
-            None => json!(order.state),
-        };
-        json!({"id": order.id, "state": state, "buyer": order.buyer, "placed_at": order.placed_at,
-            "lines": contents(order)})
-    };
-    let orders = Vec::from_iter(orders.into_iter().map(row));
+    let orders = Vec::from_iter(orders.into_iter().map(order_row));
     rows(&orders, &["id", "state", "buyer", "placed_at", "lines"])
+}
+
+pub(super) fn order_row(order: &Reservation) -> Value {
+    let state = match order.replaced_by {
+        Some(_) => "replaced".into(),
+        None if super::lookup::is_exchanged(order) => "exchanged".into(),
+        None => json!(order.state),
+    };
+    let is_held = order.state == ReservationState::Held;
+    json!({
+        "id": order.id, "state": state, "buyer": order.buyer, "reference": order.reference,
+        "placed_at": order.placed_at, "expires_at": is_held.then_some(order.expires_at),
+        "lines": contents(order),
+    })
 }
 
 pub(super) fn line_table<'a>(lines: impl IntoIterator<Item = &'a Reservation>) -> Table {

@@ -43,6 +43,9 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     assert_eq!(each(&json!(mugs), "item"), json!(["mug", "mug", "mug"]));
     has(&shop.clerk(1).read("/v1/holds?item=mug").await, json!({"omits_old_sales": true}));
     assert!(shop.exits("hold list mug", 0).stderr.contains("item movements mug --csv"));
+    has(&shop.clerk(1).read("/v1/orders?state=sold").await, json!({"omits_old_sales": true}));
+    has(&shop.clerk(1).read("/v1/orders?state=held").await, json!({"omits_old_sales": null}));
+    assert!(shop.exits("order list", 0).stderr.contains("past their retention"));
     assert!(shop.exits("item movements cap", 0).stdout.contains("old sales counted as shipped"));
     assert!(shop.exits("history", 0).stderr.contains("no file was verified now"));
     assert!(shop.exits("order show o0", 0).stdout.contains("mug"));

@@ -2,10 +2,11 @@
 
 use http::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::encoding::not_a;
 use super::{CallError, Client, Listing, Reservation, path_segment};
-use crate::api::HoldRules;
+use crate::api::{HoldRules, HoldState};
 use crate::runtime::Instant;
 
 /// The most orders that a node puts on one page.
@@ -28,6 +29,16 @@ pub struct OrderRules {
 }
 
 impl Client {
+    /// Lists the orders, or those in one state, newest first. The list has no filed orders, which
+    /// [`Client::find_orders`] finds.
+    pub fn list_orders(&self, state: Option<HoldState>) -> Listing<Reservation> {
+        let mut path = format!("/v1/orders?limit={PAGE_ORDERS_MAX}");
+        if let Some(state) = json!(state).as_str() {
+            path.push_str(&format!("&state={state}"));
+        }
+        self.listing_at(path, "orders", serde_json::from_value)
+    }
+
     /// Lists the orders with this reference in their placement or confirm, newest first. The list
     /// has every version of an edited order, and its exchanges.
     pub fn find_orders(&self, reference: &str) -> Listing<Reservation> {
