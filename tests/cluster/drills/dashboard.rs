@@ -414,6 +414,40 @@ async fn support_follows_an_order_through_its_edit_and_exchange() {
 }
 
 #[tokio::test]
+async fn held_units_lead_to_their_orders_and_buyers() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let Some(browser) = Browser::start().await else { return };
+    fleet.put_units("medium", 30).await;
+    for buyer in (0..22).map(|number| format!("buyer-{number}")) {
+        let body = json!({"buyer": buyer, "lines": [{"item": "medium", "quantity": 1}]});
+        let order = fleet.insist(1, "/v1/orders", &buyer, &body).await.body;
+        if buyer == "buyer-7" {
+            sales::change(&fleet, &order, "confirm", json!({})).await;
+        }
+    }
+    let follow = async |link: &str| {
+        browser.run(&format!("document.querySelector('{link}').focus()")).await;
+        browser.press("\n").await;
+    };
+
+    open(&browser, &fleet, "sale").await;
+    browser.sees("Held for buyers").await;
+    follow("#totals a").await;
+    let text = browser.sees("20 held orders on this page, the newest first.").await;
+    assert!(text.contains("buyer-21") && !text.contains("buyer-7"), "{text}");
+    check_view(&browser).await;
+    follow("#orders-pages a").await;
+    let text = browser.sees("1 older held order, the newest first.").await;
+    assert!(text.contains("buyer-0") && text.contains("Newest"), "{text}");
+    follow("#order-states a:nth-child(3)").await;
+    assert!(browser.sees("1 sold order, the newest first.").await.contains("buyer-7"));
+    browser.type_at("number", "none\n").await;
+    assert!(!browser.sees("No order has this number").await.contains("buyer-7"));
+    open(&browser, &fleet, "orders").await;
+    browser.sees("20 orders on this page").await;
+}
+
+#[tokio::test]
 async fn changed_order_is_one_card_among_the_orders_to_ship() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
     let Some(browser) = Browser::start().await else { return };

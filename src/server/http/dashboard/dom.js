@@ -75,7 +75,7 @@ export const badge = (tone, text) => el(`span.badge.${tone}`, text);
 export const factList = (pairs) => el("dl.facts", ...pairs.flatMap(([name, value]) =>
   value ? el("div", el("dt", verbatim(name)), el("dd", value)) : []));
 
-/** @param {string} term A selector. @param {string} label @param {string} value */
+/** @param {string} term A selector. @param {Node | string} label @param {string} value */
 export const tile = (term, label, value) => el("div", el(term, label), el("dd", value));
 
 /**

@@ -7,6 +7,7 @@ import { byId, clock, el, field, show } from "./dom.js";
 import { ItemView } from "./item.js";
 import { MembersView } from "./members.js";
 import { findOrders, findOrdersToShip } from "./order.js";
+import { listOrders } from "./order_list.js";
 import { PauseButton } from "./pause.js";
 import { SaleView } from "./sale.js";
 import { SearchView } from "./search.js";
@@ -14,7 +15,9 @@ import { SearchView } from "./search.js";
 const POLL_MS = 1000;
 /** The cluster view asks every node at every fifth poll. */
 const MEMBERS_EVERY = 5;
-const VIEWS = ["sale", "item", "order", "ship", "buyer", "cluster", "access"];
+const VIEWS = ["sale", "item", "orders", "order", "ship", "buyer", "cluster", "access"];
+/** The views without a tab, and the view whose tab they share. @type {Record<string, string>} */
+const SHARED_TABS = { item: "sale", order: "orders" };
 
 /** Ends the pause between two polls. */
 let wake = () => {};
@@ -22,6 +25,7 @@ const clusterWatch = new ClusterWatch();
 const membersView = new MembersView();
 const saleView = new SaleView(() => wake());
 const orderView = new SearchView("order", "number", findOrders);
+const orderListView = new SearchView("orders", "orders-page", listOrders);
 const shipView = new SearchView("ship", "ship-cursor", findOrdersToShip);
 const buyerView = new BuyerView();
 const pauseButton = new PauseButton(() => wake());
@@ -52,13 +56,15 @@ function showView() {
   const wanted = wantedView();
   const isValid = allowed.includes(wanted.view) && (wanted.view !== "item" || wanted.subject);
   const { view, subject } = isValid ? wanted : { view: allowed[0], subject: "" };
+  const tab = SHARED_TABS[view] ?? view;
   for (const other of VIEWS) {
     byId(other).hidden = other !== view;
-    if (other === "item") continue;
-    const isCurrent = other === (view === "item" ? "sale" : view);
+    if (other in SHARED_TABS) continue;
+    const isCurrent = other === tab;
     byId(`to-${other}`).hidden = !allowed.includes(other);
     byId(`to-${other}`).setAttribute("aria-current", isCurrent ? "page" : "false");
   }
+  byId("by-order").hidden = tab !== "orders";
   byId("history").hidden = !clusterWatch.events.length || !["sale", "cluster"].includes(view);
   if (view !== current.view || subject !== current.subject) openView(view, subject);
 }
@@ -81,6 +87,7 @@ function openView(view, subject) {
   if (itemView && !isFirst) byId("item-name").focus();
   if (view === "sale") saleView.open(subject);
   if (view === "order") orderView.open(subject);
+  if (view === "orders") orderListView.open(subject);
   if (view === "ship") shipView.open(subject);
   if (view === "buyer") buyerView.open(subject);
   if (view === "cluster") void membersView.poll();

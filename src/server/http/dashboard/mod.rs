@@ -13,7 +13,7 @@ use super::state::HttpState;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.
-const MODULES: [&str; 18] = [
+const MODULES: [&str; 19] = [
     include_str!("dom.js"),
     include_str!("api.js"),
     include_str!("pace.js"),
@@ -30,6 +30,7 @@ const MODULES: [&str; 18] = [
     include_str!("hold.js"),
     include_str!("search.js"),
     include_str!("order.js"),
+    include_str!("order_list.js"),
     include_str!("buyer.js"),
     include_str!("main.js"),
 ];

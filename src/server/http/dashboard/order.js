@@ -3,9 +3,12 @@ import { ReadError, read } from "./api.js";
 import { linkTo, plural, show } from "./dom.js";
 import { isHoldId, readHold } from "./search.js";
 
-/** @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string}} OrderPage */
+/**
+ * @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string, omits_old_sales?: boolean}}
+ *   OrderPage
+ */
 
-const ORDERS_SHOWN = 20;
+export const ORDERS_SHOWN = 20;
 const NO_ORDER = "No order has this number or id. Upper and lower case differ. Old orders are "
   + "forgotten unless the history keeps them. Find carts and single holds by their buyer.";
 

@@ -14,6 +14,14 @@ const CARTS_MAX = 25;
 /** The same for successors, predecessors and the carts of lines. */
 const RELATIVES_MAX = 25;
 
+/** The words of each view for a failed read. @type {Record<string, string>} */
+const FAILURES = {
+  orders: "The orders cannot be listed.",
+  order: "The search failed, so the order may still exist.",
+  ship: "The orders to ship cannot be listed.",
+  buyer: "The search failed, so a hold may still exist.",
+};
+
 /** @param {string} id */
 export const typed = (id) => field(id).value.trim();
 
@@ -58,10 +66,7 @@ export class SearchView {
     await addRelatives(holds);
     if (!isWanted()) return;
     if (found instanceof ReadError && found.status !== 404) {
-      const sought = this.view === "order" ? "the order" : "a hold";
-      const failure = this.view === "ship" ? "The orders to ship cannot be listed."
-        : `The search failed, so ${sought} may still exist.`;
-      return show(status, el("span.notice.bad", el("b", failure), ` ${found.message}`));
+      return show(status, el("span.notice.bad", el("b", FAILURES[this.view]), ` ${found.message}`));
     }
     show(status, found instanceof ReadError ? found.message : found.remark, " ",
       el("span.quiet", `As of ${clock(Date.now())}`));

@@ -1,5 +1,5 @@
 // Shows an item's stock, in the catalogue and on the item's own page.
-import { badge, clock, count, el, plural, showTiles, tile, verbatim } from "./dom.js";
+import { badge, clock, count, el, linkTo, plural, showTiles, tile, verbatim } from "./dom.js";
 
 /**
  * @typedef {{item: string, state: string, paused_reason?: string, total: number, sold: number,
@@ -65,7 +65,7 @@ export function showTotals({ sold, held, available }, lastMinute) {
   showTiles("totals",
     tile("dt.key.sold", "Sold", count(sold)),
     tile("dt", "Sold, last minute", lastMinute === undefined ? "–" : count(lastMinute)),
-    tile("dt.key.held", "Held for buyers", count(held)),
+    tile("dt.key.held", linkTo("orders", "held", "Held for buyers"), count(held)),
     tile("dt.key.available", "Available", count(available)));
 }
 
