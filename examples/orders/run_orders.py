@@ -109,6 +109,9 @@ def compare(db: psycopg.Connection, client: Client) -> list[str]:
         hold["expires_at"] = datetime.fromisoformat(hold["expires_at"].replace("Z", "+00:00"))
     ledger = {key: [hold.get(column) for column in COLUMNS] for key, hold in holds.items()}
     table = {key: row for key, *row in db.execute(f"SELECT hold, {','.join(COLUMNS)} FROM orders")}
+    # A list gives a line its order's deadline, and an event the latest one that it could get.
+    for key in table.keys() & {key for key, hold in holds.items() if "cart" in hold}:
+        del ledger[key][COLUMNS.index("expires_at")], table[key][COLUMNS.index("expires_at")]
     wrong = [key for key in ledger | table if ledger.get(key) != table.get(key)]
     found = [f"{key}: table {table.get(key)}, Holdfast {ledger.get(key)}" for key in wrong[:10]]
     print(f"\n{'units sold':10}{'table':>9}{'holds':>9}{'audit':>9}")

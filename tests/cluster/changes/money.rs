@@ -16,8 +16,10 @@ pub(super) async fn line_has_the_deadline_of_its_order(shop: Clerk<'_>) {
         let (line, same) = (&order["lines"][0], json!({"expires_at": order["expires_at"]}));
         has(line, with(same.clone(), json!({"billable": 1})));
         has(&shop.reread(line).await, same.clone());
-        let holds = shop.pages("/v1/holds?buyer=ann&", "holds", 9).await;
-        has(holds.iter().find(|it| it["id"] == line["id"]).expect("listed"), same);
+        for list in ["item=mug", "buyer=ann"] {
+            let holds = shop.pages(&format!("/v1/holds?{list}&"), "holds", 9).await;
+            has(holds.iter().find(|it| it["id"] == line["id"]).expect("listed"), same.clone());
+        }
         let body = if verb == "extend" { json!({"ttl_ms": 900_000}) } else { json!({}) };
         shop.does(&order, verb, body).await;
         order = shop.reread(&order).await;

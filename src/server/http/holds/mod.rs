@@ -439,10 +439,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let query = Query::Hold { id: call.hold()?, tenant };
     match state.find(call, query, consistency).await? {
         (Found::Hold(mut hold), origin) => {
-            if hold.facts.as_ref().is_some_and(|facts| facts.line.is_some()) {
-                state.gateway.still_lags(&origin, call.deadline()?).await;
-                state.gateway.align_deadline(&mut hold);
-            }
+            await_orders(state, call, std::slice::from_ref(&*hold), &origin).await?;
+            state.gateway.align_deadline(&mut hold);
             let lines = state.gateway.read_lines(&hold, consistency, call.deadline()?).await;
             let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
             let body = HoldBody::with_lines(*hold, lines, call.positions());
@@ -552,24 +550,37 @@ async fn page(
     let mut any_more = false;
     let mut last_origin = Origin::default();
     for (found, origin) in pages {
-        last_origin = origin;
         if let Found::Holds { holds, more } = found {
+            await_orders(state, call, &holds, &origin).await?;
             all.extend(holds);
             any_more |= more;
         } else if found != Found::NotFound {
             return Err(HttpError::unexpected(&found));
         }
+        last_origin = origin;
     }
     all.sort_by_key(|hold| hold.id);
     any_more |= response::truncate_page(&mut all, limit).is_some();
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
-    // This list is a snapshot, so a line keeps the deadline that its events show.
-    let holds = all.into_iter().map(|hold| HoldBody::new(hold, call.positions())).collect();
+    let holds = HoldBody::of_each(state, call, all);
     let page = HoldPage { holds, next_cursor, omits_old_sales };
     if shards.len() > 1 {
         last_origin = Origin::default();
     }
     Ok((page, last_origin))
+}
+
+/// Lets this node's replica, which has the deadlines of orders, catch up with a read of lines.
+async fn await_orders(
+    state: &HttpState,
+    call: &HttpCall,
+    holds: &[HoldView],
+    origin: &Origin,
+) -> Result<(), HttpError> {
+    if holds.iter().any(|hold| hold.facts.as_ref().is_some_and(|facts| facts.line.is_some())) {
+        state.gateway.still_lags(origin, call.deadline()?).await;
+    }
+    Ok(())
 }
 
 fn state_of(text: &str) -> Result<HoldState, HttpError> {
