@@ -127,7 +127,7 @@ fn dev_node_says_so_if_it_cannot_edit_orders() {
         node.line();
         node.stop(Signal::TERM);
         let log = std::io::read_to_string(log).expect("text");
-        assert_eq!(log.contains("without --shop, orders cannot be edited"), is_lacking, "{log}");
+        assert_eq!(log.contains("without --shop, orders sell more slowly"), is_lacking, "{log}");
     }
 }
 

@@ -39,12 +39,26 @@ pub(super) fn require_rule(
     })
 }
 
+/// The abilities that need all items of a tenant on one shard, as `docs/reference/older.md` lists
+/// them.
+pub(crate) const SHOP_ABILITIES: [&str; 8] = [
+    "the list of orders to ship",
+    "edits, changes and exchanges of orders",
+    "the late confirm of an expired order",
+    "lines with `from`",
+    "orders of more than 32 lines",
+    "`hold_for_payment_ms`",
+    "`item receive`, `item move` and other joint adjustments",
+    "the history of old sales, which are forgotten after their retention",
+];
+
 /// Says what a shop lacks in a cluster with these homes, if anything. `remedy` gets it `--shop`.
 pub(crate) fn lacking(homes: Homes, remedy: &str) -> Option<String> {
     (!homes.keeps_tenants_whole()).then(|| {
+        let abilities = SHOP_ABILITIES.join("\n  - ");
         format!(
-            "note: without --shop, orders cannot be edited or exchanged, and sell more slowly. \
-             {remedy}"
+            "note: without --shop, orders sell more slowly, and this cluster lacks:\n  - \
+             {abilities}\n{remedy}"
         )
     })
 }

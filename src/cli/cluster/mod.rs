@@ -26,7 +26,7 @@ use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
-pub(super) use self::founding::{FoundingChoice, lacking};
+pub(super) use self::founding::{FoundingChoice, SHOP_ABILITIES, lacking};
 use self::plan::{InitPlan, load_or_create};
 use super::output::format::listed;
 use super::output::progress::spinner;

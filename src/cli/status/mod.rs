@@ -11,6 +11,7 @@ pub(super) mod discovery;
 #[cfg(test)]
 mod fixtures;
 mod history;
+mod homes;
 mod memory;
 mod poll;
 mod restore;
@@ -109,6 +110,7 @@ impl Status {
             }
             let mut findings = of_shops.clone();
             findings.extend(schema::notes(&cluster));
+            findings.extend(homes::note(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
             findings.extend(history::notes(&views));

@@ -77,17 +77,25 @@ async fn founding_by_an_old_plan_has_no_shop_and_says_what_it_lacks() {
     fs::write(fleet.dir().join("plan"), plan.to_string()).expect("written");
     let init = format!("cluster init --plan plan --timeout-ms 30000 --nodes {}", fleet.url(1));
     is_refused(&fleet, &format!("{init} --shop"), 2, &["an earlier run", "without --shop"]);
-    is_refused(&fleet, &init, 0, &["orders cannot be edited", "--shop", "holdfast regroup"]);
+    let losses =
+        ["orders to ship", "edits, changes", "late confirm", "item receive", "history", "regroup"];
+    is_refused(&fleet, &init, 0, &losses);
     is_refused(&fleet, &format!("{init} --shop"), 2, &["without --shop", "holdfast regroup"]);
     assert_eq!(report_of(&fleet, &init, 0)["homes"], "item");
-    assert!(!exits(&fleet, "status", 0).stdout.contains("homes by tenant"));
+    let status = exits(&fleet, "status", 0).stdout;
+    assert!(!status.contains("homes by tenant"), "{status}");
+    let status = Vec::from_iter(status.split_whitespace()).join(" ");
+    for words in losses.into_iter().chain(["· this cluster was founded without --shop"]) {
+        assert!(status.contains(words), "{words}: {status}");
+    }
 }
 
 #[tokio::test]
 async fn shop_shows_its_rule_and_keeps_it_in_every_copy() {
     let mut fleet = Fleet::start_empty(Plan::new(1, 4)).await;
     let init = format!("cluster init --timeout-ms 30000 --nodes {}", fleet.url(1));
-    assert!(!exits(&fleet, &format!("{init} --shop"), 0).stderr.contains("cannot be edited"));
+    assert!(!exits(&fleet, &format!("{init} --shop"), 0).stderr.contains("without --shop"));
+    assert!(!exits(&fleet, "status", 0).stdout.contains("without --shop"));
     let again = report_of(&fleet, &init, 0);
     assert_eq!(json!([again["homes"], again["shards"]]), json!(["tenant", 4]));
     Box::pin(limits_count_for_all_shards(Till::of(&fleet, &tenant_on(1)))).await;

@@ -1,0 +1,21 @@
+//! Notes the abilities that a cluster lacks without `--shop`. Released scripts found such clusters,
+//! so the exit code stays.
+
+use holdfast_ledger::Homes;
+
+use super::alert::{StatusAlert, as_note, warning};
+use super::view::NodeView;
+use crate::cluster::SHOP_ABILITIES;
+
+pub(super) fn note(cluster: &NodeView) -> Option<StatusAlert> {
+    let shards = u16::try_from(cluster.shards.len()).ok().filter(|shards| *shards > 0)?;
+    let homes = Homes { shards, rule: cluster.homes };
+    (!homes.keeps_tenants_whole()).then(|| {
+        as_note(warning(
+            "this cluster was founded without --shop",
+            &format!("orders sell more slowly, and it lacks {}", SHOP_ABILITIES.join("; ")),
+            "if a shop needs any of these: holdfast regroup, which stops the nodes \
+             (docs/operating/regroup.md)",
+        ))
+    })
+}
