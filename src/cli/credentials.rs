@@ -4,19 +4,22 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use holdfast_client::{CallError, Client, ClientConfig, Credentials, is_https};
 
 use super::output::advice::shell_quote;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct CredentialArgs {
-    /// A file with the bearer token to send, such as a node's `operator-token`.
+    /// A file with the bearer token to send, such as a node's `operator-token`. An empty name sends
+    /// none.
     #[arg(
         long,
         global = true,
         env = "HOLDFAST_TOKEN_FILE",
         hide_env_values = true,
-        value_name = "FILE"
+        value_name = "FILE",
+        value_parser = OsStringValueParser::new().map(PathBuf::from)
     )]
     pub(super) token_file: Option<PathBuf>,
     /// The authorities that https trusts: a PEM file, or `system` for those of this machine. With

@@ -331,7 +331,9 @@ fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
 }
 
 fn run_verb(line: CommandLine) -> ExitCode {
-    let CommandLine { global, verb } = line;
+    let CommandLine { mut global, verb } = line;
+    // A container can empty the `HOLDFAST_TOKEN_FILE` of its image more easily than unset it.
+    global.credentials.token_file.take_if(|file| file.as_os_str().is_empty());
     let console = global.console();
     let within_tenant = matches!(
         verb,

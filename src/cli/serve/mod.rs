@@ -36,6 +36,7 @@ const SIGTERM: &str = "SIGTERM";
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
   holdfast serve --dev --shop
+  holdfast serve --dev --shop --set http.listen=0.0.0.0:7101 --set http.advertise=NAME:7101
 
 Without --dev, a new node is empty until `holdfast cluster init` creates a cluster with it, or
 --join adds it to a running cluster (`holdfast node add` prints the token).

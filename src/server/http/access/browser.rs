@@ -28,7 +28,8 @@ pub(super) fn check(
         };
         let host = name_in(header::HOST).unwrap_or_default();
         if !host.is_empty() && !is_listed(host) && host.parse::<IpAddr>().is_err() {
-            let detail = "The Host is not in this node's `http.hosts`. Add it, or send a token.";
+            let detail = "The Host is not in this node's `http.hosts`. Add it, as with `holdfast \
+                          serve --set http.hosts=NAME,NAME`, or send a token.";
             return Err(HttpError::new(UNKNOWN_HOST, detail));
         }
         // Anyone can serve a page from a bare address, so only the node's own addresses pass.
