@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 from holdfast import Client, ItemDefinition
 
-from . import changes, gift_cards, jobs, packing, prices, returns, selling
+from . import changes, jobs, packing, prices, returns, selling
 from .provider import StandInProvider
 from .shop import Shop
 
@@ -25,15 +25,14 @@ def stock_the_shelves(shop: Shop) -> None:
     prices.set_price(shop, "boots", 9000)
     prices.set_price(shop, "socks", 700)
     prices.set_price(shop, "lamp", 4500)
-    gift_cards.issue(shop, "card/1", 5000)
 
 
-def sell_with_a_card(shop: Shop, provider: StandInProvider) -> None:
-    lines = [{"item": "boots", "quantity": 1}, {"item": "card/1", "quantity": 5000}]
+def sell_boots(shop: Shop, provider: StandInProvider) -> None:
+    lines = [{"item": "boots", "quantity": 1}]
     selling.begin(shop, "ann-1", {"buyer": "ann", "reference": "1001", "lines": lines})
     provider.pay("ann-1")
     jobs.on_payment(shop, "ann-1")
-    print(f"Ann pays {provider.received_cents('ann-1')} cents and a gift card for boots.")
+    print(f"Ann pays {provider.received_cents('ann-1')} cents for boots.")
 
 
 def add_socks(shop: Shop, provider: StandInProvider) -> None:
@@ -66,9 +65,7 @@ def pack_the_parcels(shop: Shop) -> None:
 def take_a_parcel_back(shop: Shop, provider: StandInProvider) -> None:
     returns.take_back(shop, "ann-3", "ann-1", after_shipment=True)
     jobs.settle(shop)
-    refunded = provider.paid_out_cents("ann-1")
-    on_card = shop.client.availability("card/1", linearizable=True)["available"]
-    print(f"Ann sends her parcel back. She gets {refunded} cents, and her card has {on_card}.")
+    print(f"Ann sends her parcel back, and gets {provider.paid_out_cents('ann-1')} cents.")
 
 
 @contextmanager
@@ -99,7 +96,7 @@ def main() -> None:
         provider = StandInProvider(Path(folder, "provider.db"))
         shop = Shop(Client(url), provider, Path(folder, "shop.db"))
         stock_the_shelves(shop)
-        sell_with_a_card(shop, provider)
+        sell_boots(shop, provider)
         add_socks(shop, provider)
         sell_from_the_waiting_list(shop, provider)
         pack_the_parcels(shop)

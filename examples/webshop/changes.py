@@ -100,7 +100,7 @@ def _surcharge_cents(
 ) -> int:
     """Returns the most that the change can cost. The review afterwards refunds any excess.
 
-    A return costs money too, if it takes a gift card or a discount out of the order.
+    A return costs money too, if it takes a discount out of the order.
     """
     cents = 0
     for line in added:

@@ -35,10 +35,9 @@ def remember(shop: Shop, purchase: str, order: Hold) -> None:
             values = (order.id, line.id, line.item, line.sold, line.billable, line.ships)
             shop.db.run("INSERT OR REPLACE INTO lines VALUES (?, ?, ?, ?, ?, ?)", *values)
         # This adds the parts of bundles, which are billable if a buyer keeps one alone.
-        quote = prices.quote(shop, purchase, [line.item for line in order.lines])
+        prices.quote(shop, purchase, [line.item for line in order.lines])
         if order.state == "returned":
-            shop.db.run("UPDATE purchases SET was_returned = TRUE WHERE order_id = ?", order.id)
-            _return_erased_lines(shop, order, quote)
+            _return_erased_lines(shop, order)
 
 
 def recall(shop: Shop, order: Hold) -> list[Line]:
@@ -63,13 +62,10 @@ def recall(shop: Shop, order: Hold) -> list[Line]:
     return list(known.values())
 
 
-def _return_erased_lines(shop: Shop, order: Hold, quote: prices.Quote) -> None:
+def _return_erased_lines(shop: Shop, order: Hold) -> None:
     """Applies the return of a whole order to the lines that Holdfast can no longer return."""
     for line in recall(shop, order):
         if not line.is_erased or not line.billable:
-            continue
-        # A deleted gift card has got nothing back, so the money that it has paid still counts.
-        if quote.cents_by_item.get(line.item, 0) <= 0:
             continue
         # A plain return leaves the shipped units with the buyer. The order lists the others as
         # `undeliverable`.

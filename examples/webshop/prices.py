@@ -35,7 +35,7 @@ class Quote:
         if lines is None:
             raise ValueError(f"the order {order.id} was read without its lines")
         cents = sum(self.cents(line.item) * line.quantity for line in lines if not line.included)
-        # A discount or a gift card that exceeds the price is not paid out.
+        # A discount that exceeds the price is not paid out.
         return max(cents, 0)
 
 

@@ -21,7 +21,6 @@ class StoredPurchase:
     state: Literal["open", "sold", "ended"]
     order_id: str | None
     paid_cents: int
-    was_returned: bool
     exchange_attempt: int
     reviews_requested: int
 
@@ -46,7 +45,6 @@ def load(shop: Shop, key: str) -> StoredPurchase:
         state=row["state"],
         order_id=row["order_id"],
         paid_cents=row["paid_cents"],
-        was_returned=bool(row["was_returned"]),
         exchange_attempt=row["exchange_attempt"],
         reviews_requested=row["reviews_requested"],
     )

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 
 from holdfast import Hold
 
-from . import changes, gift_cards, lines, prices, purchases
-from .lines import Line
+from . import changes, lines, prices, purchases
 from .shop import Postponed, Shop
 
 
@@ -27,25 +26,12 @@ class Balance:
     refunds: int
 
 
-@dataclass(frozen=True)
-class Bill:
-    """An order's worth, and the gift cards that pay a part of it."""
-
-    worth_cents: int
-    card_lines: list[Line]
-
-    @property
-    def money_cents(self) -> int:
-        """The part of the worth that the cards leave. Negative if they have paid too much."""
-        return self.worth_cents - sum(line.billable or 0 for line in self.card_lines)
-
-
 def review(shop: Shop, key: str) -> None:
     """Stores the refund that a purchase is owed. `send` pays it."""
     requests = purchases.load(shop, key).reviews_requested
     balance = _read_balance(shop, key)
     try:
-        due = balance.cents - _settle_cards(shop, key, balance).money_cents
+        due = balance.cents - _worth_cents(shop, key, _read_settled_order(shop, key, balance))
     except NeedsStaff as reason:
         # A refund outside of the table would be paid again once the worth is known.
         shop.tell_staff(key, f"Decide the refund, and add it to the table `refunds`: {reason}.")
@@ -93,27 +79,6 @@ def _read_balance(shop: Shop, key: str) -> Balance:
     )
 
 
-def _settle_cards(shop: Shop, key: str, balance: Balance) -> Bill:
-    """Corrects one gift card after another, and returns the bill that remains.
-
-    The loop ends, because each turn pays back an excess, empties a line or stores a card's only
-    further charge.
-    """
-    while True:
-        order = _read_settled_order(shop, key, balance)
-        worth_cents = _worth_cents(shop, key, order)
-        charges = gift_cards.finish_charges(shop, key)
-        bill = Bill(worth_cents, gift_cards.read_lines(shop, [order, *charges]))
-        excess = -bill.money_cents
-        if excess > 0 and gift_cards.give_back(shop, bill.card_lines, excess):
-            continue
-        shortfall = bill.money_cents - balance.cents
-        has_refilled_too_much = shortfall > 0 and purchases.load(shop, key).was_returned
-        if has_refilled_too_much and gift_cards.charge_again(shop, key, order, shortfall):
-            continue
-        return bill
-
-
 def _read_settled_order(shop: Shop, key: str, balance: Balance) -> Hold:
     """Reads an order once it shows every return and change that the balance counts."""
     order = purchases.read_order(shop, key)
@@ -127,7 +92,7 @@ def _read_settled_order(shop: Shop, key: str, balance: Balance) -> Hold:
 
 
 def _worth_cents(shop: Shop, key: str, order: Hold) -> int:
-    """Returns the price of the billable units, whichever way the buyer has paid for them.
+    """Returns the price of the billable units.
 
     A line's `billable` units are those that the buyer has not given back. The deletion of an item
     erases its lines (`missing_lines`), so `lines.recall` adds the shop's copies of them. Their
@@ -141,7 +106,7 @@ def _worth_cents(shop: Shop, key: str, order: Hold) -> int:
     quote = prices.quote(shop, key)
     cents = 0
     for line in known:
-        if line.billable and not gift_cards.is_card(shop, line.item):
+        if line.billable:
             cents += quote.cents(line.item) * line.billable
     # An erased line still counts the units that will never ship, until the whole order comes back.
     if not order.came_back:

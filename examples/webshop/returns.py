@@ -5,14 +5,14 @@ These calls move only the units. The next run of the jobs refunds the money.
 
 from holdfast import Done, Refused, Unknown
 
-from . import changes, gift_cards, lines, purchases
+from . import changes, lines, purchases
 from .shop import Shop
 
 
 def cancel(shop: Shop, key: str, purchase: str) -> changes.Result | None:
     """Cancels the goods that have not shipped. Returns `None` if there are none.
 
-    Unlike `take_back`, it leaves tickets and gift cards in the order.
+    Unlike `take_back`, it leaves tickets in the order.
     """
     if changes.exists(shop, key):
         return changes.make(shop, key)
@@ -35,10 +35,6 @@ def take_back(
 ) -> Done | Refused | Unknown:
     """Stores and makes the return of a whole order. `after_shipment` includes its parcels."""
     purchases.order_id(shop, purchase)  # Raises unless there is an order to return.
-    is_new = shop.db.row("SELECT 1 FROM returns WHERE key = ?", key) is None
-    if is_new and not after_shipment and _keeps_goods_of_a_card(shop, purchase):
-        detail = "the card would get its money back for a parcel that stays: call `cancel`"
-        return Refused("hold-shipped", detail)
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "after_shipment": after_shipment}):
             insert = "INSERT INTO returns (key, purchase, after_shipment) VALUES (?, ?, ?)"
@@ -70,10 +66,3 @@ def make(shop: Shop, key: str) -> Done | Refused | Unknown:
 
 def open_keys(shop: Shop) -> list[str]:
     return shop.db.column("SELECT key FROM returns WHERE NOT is_answered ORDER BY rowid")
-
-
-def _keeps_goods_of_a_card(shop: Shop, purchase: str) -> bool:
-    """Returns whether the buyer has a parcel of an order that a gift card has paid for."""
-    order_lines = purchases.read_order(shop, purchase).lines or []
-    has_parcel = any(line.shipped > line.came_back for line in order_lines)
-    return has_parcel and any(gift_cards.is_card(shop, line.item) for line in order_lines)

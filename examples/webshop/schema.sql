@@ -22,8 +22,6 @@ CREATE TABLE IF NOT EXISTS purchases (
     state TEXT NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'sold', 'ended')),
     order_id TEXT UNIQUE,
     paid_cents INTEGER NOT NULL DEFAULT 0,
-    -- The whole order has been returned. A later change can make it sold again.
-    was_returned INTEGER NOT NULL DEFAULT FALSE,
     -- For a waiting list: the number in the key of the exchange that makes the order.
     exchange_attempt INTEGER NOT NULL DEFAULT 1,
     -- A flag would lose a request that arrives during a review, so these are counters.
@@ -81,19 +79,6 @@ CREATE TABLE IF NOT EXISTS refunds (
     is_sent INTEGER NOT NULL DEFAULT FALSE
 );
 CREATE INDEX IF NOT EXISTS refunds_by_purchase ON refunds (purchase);
-
-CREATE TABLE IF NOT EXISTS gift_cards (
-    item TEXT PRIMARY KEY
-);
-
--- The orders that take money from a gift card again, after it has got too much back.
-CREATE TABLE IF NOT EXISTS card_charges (
-    key TEXT PRIMARY KEY,
-    purchase TEXT NOT NULL REFERENCES purchases,
-    terms TEXT NOT NULL,
-    order_id TEXT
-);
-CREATE INDEX IF NOT EXISTS card_charges_by_purchase ON card_charges (purchase);
 
 -- The orders that are being shipped. `packed` is JSON: each line's units that need no new parcel.
 CREATE TABLE IF NOT EXISTS packing (

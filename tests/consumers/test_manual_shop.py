@@ -17,7 +17,7 @@ from itertools import count
 from holdfast import Client, Done, Held
 from servers import dev_node, wait_until
 from shop_rig import Rig, failures_in
-from webshop import changes, gift_cards, jobs, packing, prices, purchases, returns, selling
+from webshop import changes, jobs, packing, prices, purchases, returns, selling
 
 SEEDS, STEPS = int(os.environ.get("SHOP_SEEDS", "20")), 80
 WAREHOUSES = ["tea/berlin", "tea/lyon"]
@@ -29,7 +29,7 @@ NEVER_SHIP = {"day", "show", "opera", "vip"}
 TOTALS = dict.fromkeys(["day", "cap", *PRICES], 200) | {"teapot": 0, "opera": 0, "tea/berlin": 3}
 # Every second history spreads some of these.
 MAY_SPREAD = ["coat", "scarf", "mug", "cap", "day", "show", "set", "vip"]
-PRE_ORDERS, CARD_CENTS = 6, 9500
+PRE_ORDERS = 6
 WAITING_LIST = {"waiting": {}, "limit_per_buyer": TOTALS["lamp"], "buyer_required": True}
 
 
@@ -59,8 +59,7 @@ class Order:
     id: str
     # The first price that the order has seen for each item.
     prices: dict[str, int]
-    card: str | None = None
-    # Money that no provider has seen: from a deleted card, or moved by an exchange.
+    # Money that no provider has seen: an exchange has moved it.
     other_cents: int = 0
     surcharges: list[str] = field(default_factory=list)
     lines: list[Line] = field(default_factory=list)
@@ -122,13 +121,12 @@ class History:
         return next((o, it) for o, it in lines if it.item not in self.deleted and is_wanted(it))
 
     def basket(self, most):
-        lines, cents = [], 0
+        lines = []
         for item in self.dice.sample(list(PRICES)[:-1], self.dice.randint(1, most)):
             units = self.dice.randint(1, 3)
             choice = {"from": WAREHOUSES} if item in WAREHOUSES else {"item": item}
             lines.append(choice | {"quantity": units})
-            cents += PRICES[item] * units
-        return lines, cents
+        return lines
 
     def some_of(self, line, units):
         """Names units of a line for a return."""
@@ -137,16 +135,12 @@ class History:
         return {"hold": line.id, "quantity": units}
 
     def buy(self, basket=None):
-        key, (lines, cents), card = next(self.keys), basket or self.basket(3), None
+        key, lines = next(self.keys), basket or self.basket(3)
         quoted = self.prices_of(lines)
-        if self.dice.random() < 0.4:
-            card = f"card/{key}"
-            self.rig.finish(gift_cards.issue, card, CARD_CENTS)
-            lines.append({"item": card, "quantity": self.dice.randint(1, min(cents, CARD_CENTS))})
         # An order number is optional, and need not be unique.
         reference = self.dice.choice([key, "same", None])
         self.rig.submit(selling.begin, key, {"buyer": key, "reference": reference, "lines": lines})
-        self.pay_for(key, quoted, card)
+        self.pay_for(key, quoted)
 
     def wait_for_a_lamp(self):
         key, units = next(self.keys), self.dice.randint(1, 2)
@@ -163,14 +157,14 @@ class History:
         self.pay_for(key, quoted)
         assert key in self.orders
 
-    def pay_for(self, key, quoted, card=None):
+    def pay_for(self, key, quoted):
         if self.rig.payment(key) == "open":
             if self.dice.random() < 0.2:
                 self.change_prices()
             self.rig.pay(key)
             assert self.rig.state("purchases", key) == "sold"
         if order_id := purchases.load(self.rig.shop, key).order_id:
-            order = self.orders[key] = Order(key, order_id, quoted, card)
+            order = self.orders[key] = Order(key, order_id, quoted)
             self.add_lines(order, self.client.get_hold(order_id).lines)
 
     def repeat_callback(self):
@@ -178,7 +172,7 @@ class History:
         self.rig.attempt(jobs.on_payment, next(iter(self.dice.sample(keys, len(keys)))))
 
     def buy_more(self):
-        (order, _), key, (lines, _) = self.pick(bool), next(self.keys), self.basket(1)
+        (order, _), key, lines = self.pick(bool), next(self.keys), self.basket(1)
         quoted = self.prices_of(lines)
         order.surcharges.append(key)
         self.rig.submit(changes.begin, key, order.key, added=lines)
@@ -223,9 +217,7 @@ class History:
         # The buyer would keep the cap of a ticket.
         if any(it.item == "vip" for it in order.lines):
             return
-        # Only the staff can refill a card that may have paid for a parcel.
-        has_card = any(it.item.startswith("card/") for it in self.client.get_hold(order.id).lines)
-        if self.dice.random() < 0.5 or (has_card and any(it.sent for it in order.lines)):
+        if self.dice.random() < 0.5:
             assert isinstance(self.client.return_units(order.id, key=next(self.keys)), Done)
             self.review(order)
         else:
@@ -325,17 +317,8 @@ class History:
 
     def break_a_bundle(self):
         bundle = self.dice.choice(list(PARTS))
-        self.buy(([{"item": bundle}], PRICES[bundle]))
+        self.buy([{"item": bundle}])
         self.delete(among=[bundle])
-
-    def delete_card(self):
-        order, _ = self.pick(bool)
-        if order.card:
-            self.rig.settle()
-            order.other_cents += CARD_CENTS - self.stock(order.card).available
-            self.client.delete_item(order.card)
-            self.deleted.add(order.card)
-            order.card = None
 
     def cancel_broken_bundles(self):
         """Does as the staff do with the orders that still wait when every shelf is full."""
@@ -351,7 +334,7 @@ class History:
 
     def run(self):
         rare = [self.close, self.delete, self.delete, self.pack_after_a_crash, self.send_all_back]
-        rare += [self.delete_card, self.collapse, self.collapse]
+        rare += [self.collapse, self.collapse]
         rare += [self.wait_for_a_lamp, self.change_prices] * 2
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
@@ -377,10 +360,9 @@ class History:
             reported.add(subject)
         sold = Counter()
         for number, order in self.orders.items():
-            by_card = CARD_CENTS - self.stock(order.card).available if order.card else 0
             paid = self.rig.net_cents(number, *order.surcharges) + order.other_cents
             kept = sum(order.prices[it.item] * (it.sent + it.unsent) for it in order.lines)
-            assert paid + by_card == kept, (number, order)
+            assert paid == kept, (number, order)
             for line in order.lines:
                 is_reported = number in reported and self.is_stranded(line)
                 assert is_reported or not contents(line.item, line.unsent), (number, line)
@@ -408,16 +390,15 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, t
                 history.run()
                 history.check()
             assert not failures_in(caplog)
-    assert len(+done) == 24, done
+    assert len(+done) == 23, done
 
 
-def test_refunds_survive_discounts_lost_prices_and_deleted_cards(binary, tmp_path):
+def test_refunds_survive_discounts_and_lost_prices(binary, tmp_path):
     with dev_node(binary, "--shop") as url:
         history = History(url, tmp_path, 0, Counter())
         rig, client = history.rig, history.client
         client.put_item("promo", {"total": 5000, "ships": False})
         history.set_price("promo", -500)
-        rig.finish(gift_cards.issue, "card", 5000)
 
         def buy(key, **units):
             lines = [{"item": item, "quantity": count} for item, count in units.items()]
@@ -433,14 +414,6 @@ def test_refunds_survive_discounts_lost_prices_and_deleted_cards(binary, tmp_pat
         order = buy("discount", coat=1, promo=1)
         rig.submit(returns.cancel, "cancel", "discount")
         assert balance(order) == 0
-
-        order = buy("card", coat=1, scarf=1, card=5000)
-        client.ship(order.lines[0].id)
-        client.return_units(order.id, key="rest")
-        assert balance(order) == 4700
-        client.delete_item("card")
-        client.return_units(order.id, key="parcel", after_shipment=True)
-        assert balance(order) == 4700 - 9000
 
         order = buy("price", coat=1, scarf=1)
         client.delete_item("coat")

@@ -20,7 +20,7 @@ from proxy import Proxy
 from servers import run, wait_until
 from shop_rig import Rig, failures_in
 from test_walkthroughs import ROOT
-from webshop import changes, gift_cards, jobs, packing, prices, purchases, returns, selling
+from webshop import changes, jobs, packing, prices, purchases, returns, selling
 
 BLOCKS = re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / "docs/guides/checkout.md").read_text())
 SETUP = BLOCKS[0]
@@ -62,11 +62,6 @@ class Shop(Rig):
         self.provider.decline("ann")
         self.settle()
         self.provider.pay("bob")
-
-    def return_by_hand(self, key):
-        """The staff returns all that has not shipped, also the lines of gift cards."""
-        self.client.return_units(purchases.order_id(self.shop, key), key="by-hand")
-        purchases.request_review(self.shop, key)
 
     def available(self, item):
         return self.client.availability(item, linearizable=True)["available"]
@@ -197,16 +192,6 @@ def test_malformed_request_is_neither_stored_nor_charged(shop, key, line):
     assert not shop.has_stored(key) and shop.payments() == {"ann": "paid"}
 
 
-def test_change_that_takes_a_card_out_of_an_order_is_paid_first(shop):
-    gift_cards.issue(shop.shop, "card", 1200)
-    shop.buy("ann", mug=1, card=1200)
-    result = changes.begin(shop.shop, "out", "ann", returns=[{"item": "card", "quantity": 1200}])
-    assert isinstance(result, Pending) and shop.available("card") == 0
-    shop.pay("out")
-    shop.settle()
-    assert (shop.net_cents("ann", "out"), shop.available("card"), shop.notes()) == (1200, 1200, [])
-
-
 def test_declined_change_keeps_no_price_for_later(shop):
     shop.buy("ann", mug=1)
     changes.begin(shop.shop, "declined", "ann", added=[{"item": "cap"}, ONE_MUG])
@@ -218,16 +203,6 @@ def test_declined_change_keeps_no_price_for_later(shop):
     shop.pay("more")
     shop.settle()
     assert (shop.net_cents("ann", "more"), shop.notes()) == (1200 + 5000, [])
-
-
-def test_buyer_cannot_refill_a_card_that_has_paid_for_a_parcel(shop):
-    gift_cards.issue(shop.shop, "card", 1900)
-    shop.client.ship(shop.buy("ann", mug=1, cap=1, card=1900).lines[0].id)
-    refusal = returns.take_back(shop.shop, "rest", "ann")
-    assert isinstance(refusal, Refused) and shop.available("card") == 0
-    returns.cancel(shop.shop, "cap", "ann")
-    shop.settle()
-    assert (shop.available("card"), shop.notes()) == (700, [])
 
 
 def test_order_that_raises_stops_no_other_parcel_or_refund(shop):
@@ -330,47 +305,6 @@ def test_partial_refund_is_paid_once(killed_at_each_step):
         changes.begin(shop.shop, "still-less", "ann", returns=[ONE_MUG])
         shop.settle()
         assert shop.net_cents("ann") == 1200
-
-
-def test_gift_card_gets_its_part_of_a_refund_once(killed_at_each_step):
-    def prepare(shop):
-        gift_cards.issue(shop.shop, "card", 3000)
-        shop.buy("ann", mug=3, card=3000)
-        changes.begin(shop.shop, "less", "ann", returns=[ONE_MUG])
-
-    for shop in killed_at_each_step(prepare, jobs.settle):
-        assert (shop.net_cents("ann"), shop.available("card")) == (0, 600)
-
-
-def test_gift_card_pays_once_more_for_a_parcel_that_the_buyer_keeps(killed_at_each_step):
-    def prepare(shop):
-        gift_cards.issue(shop.shop, "card", 1500)
-        order = shop.buy("ann", mug=1, cap=1, card=1500)
-        shop.client.ship(order.lines[0].id)
-        shop.return_by_hand("ann")
-
-    for shop in killed_at_each_step(prepare, jobs.settle):
-        assert (shop.net_cents("ann"), shop.available("card")) == (400, 700)
-
-
-def test_gift_card_pays_once_more_although_a_change_precedes_the_review(shop):
-    gift_cards.issue(shop.shop, "card", 1900)
-    assert isinstance(shop.begin("ann", mug=1, cap=1, card=1900), Sold)
-    shop.client.ship(purchases.read_order(shop.shop, "ann").lines[0].id)
-    shop.return_by_hand("ann")
-    changes.begin(shop.shop, "more", "ann", added=[{"item": "cap"}])
-    shop.pay("more")
-    shop.settle()
-    assert (shop.net_cents("ann", "more"), shop.available("card"), shop.notes()) == (700, 700, [])
-
-
-def test_staff_learns_of_a_gift_card_that_was_spent_meanwhile(shop):
-    gift_cards.issue(shop.shop, "card", 1900)
-    shop.client.ship(shop.buy("ann", mug=1, cap=1, card=1900).lines[0].id)
-    shop.return_by_hand("ann")
-    shop.buy("bob", mug=2, card=1900)
-    shop.settle()
-    assert shop.notes() == [("unpaid", "ann")] and not shop.has_work()
 
 
 def test_order_that_is_returned_before_the_shop_has_booked_it_is_refunded(shop):
