@@ -16,7 +16,7 @@ BasketLine = Mapping[str, Any]
 
 def lines_of(terms: Purchase) -> list[BasketLine]:
     """Returns the lines of an order. A single hold is its own line."""
-    return [terms] if "item" in terms else list(terms.get("lines", []))
+    return [terms] if "item" in terms else list(terms["lines"])
 
 
 def items_of(line: BasketLine) -> list[str]:
@@ -31,9 +31,11 @@ def units_of(line: BasketLine) -> int:
 
 
 def check_purchase(terms: Purchase) -> None:
-    """Raises `ValueError` for terms that the client would never send."""
+    """Raises `ValueError` for terms that the shop cannot price, or the client would never send."""
     if not isinstance(terms.get("buyer"), str):
         raise ValueError("a purchase needs a `buyer`")
+    if ("item" in terms) == ("lines" in terms):
+        raise ValueError("a purchase needs either `item` or `lines`, and not both")
     if "item" in terms:
         _check_quantity(terms)
     else:
