@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 from typing import Literal
 
-from holdfast import Client
+from holdfast import Client, HoldfastError
 
 from .database import Database
 from .provider import Provider
@@ -26,6 +26,7 @@ class Shop:
     """Threads may share a shop, and several processes may open the same database."""
 
     def __init__(self, client: Client, provider: Provider, path: Path) -> None:
+        _check_cluster(client)
         self.client = client
         self.provider = provider
         self.db = Database(path, SCHEMA)
@@ -49,3 +50,17 @@ class Shop:
     def tell_staff(self, subject: str, text: str, kind: NoteKind = "check") -> None:
         """Adds a row to the table `notes`, unless it is there."""
         self.db.run("INSERT OR IGNORE INTO notes VALUES (?, ?, ?)", kind, subject, text)
+
+
+def _check_cluster(client: Client) -> None:
+    """Raises unless the cluster lists orders to ship. The shop's token may read that list."""
+    try:
+        client.request("GET", "/v1/orders?unshipped=true&limit=1")
+    except HoldfastError as error:
+        if error.problem.get("reason") != "several-shards":
+            raise
+        raise RuntimeError(
+            "the cluster was founded without `--shop`, so the shop would take money and pack "
+            "nothing: found one with `holdfast cluster init --shop`, or convert this one with "
+            "`holdfast regroup`"
+        ) from None
