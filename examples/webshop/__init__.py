@@ -7,4 +7,6 @@ The shop, its payment provider and Holdfast share no transaction. Three rules ke
 3. A job repeats each stored request until it has a final result.
 
 The process may therefore die between any two lines, and any callback may be lost or come twice.
+
+Nothing is packed unless the provider's present amount covers it: `packing.read_covered_order`.
 """

@@ -2,10 +2,13 @@
 
 | state | meaning | next |
 |---|---|---|
-| unpaid | The surcharge is awaited. | paid, or ended if it is declined or overdue |
+| unpaid | The surcharge or another change is awaited. | paid, or ended if declined or overdue |
 | paid | Holdfast may have made the change. | done, or ended if Holdfast refuses it |
 | done | The surcharge counts towards the order's balance. | |
 | ended | The change never acts, and its money goes back. | |
+
+Added units cost today's price. A line names its change only by a number, so an order has one
+change in the state `paid` at a time: the newest lines then belong to that change.
 """
 
 import json
@@ -45,13 +48,16 @@ def begin(
     order = purchases.read_order(shop, purchase)
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "returns": returns, "added": added}):
+            quoted = prices.quote(shop, added)
+            cents = _added_cents(added, quoted) - _returned_cents(shop, purchase, order, returns)
             shop.db.run(
-                "INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, 'unpaid')",
+                "INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, ?, 'unpaid', NULL)",
                 key,
                 purchase,
                 json.dumps(returns),
                 json.dumps(added),
-                _surcharge_cents(shop, purchase, order, returns, added),
+                json.dumps(quoted),
+                max(cents, 0),
                 time.time() + PAY_WITHIN_SECONDS,
             )
     return make(shop, key)
@@ -61,10 +67,13 @@ def make(shop: Shop, key: str) -> Result:
     """Takes a stored change as far as its surcharge allows. It is safe to repeat."""
     change = _load(shop, key)
     if change.state == "unpaid":
-        _collect_surcharge(shop, change)
+        is_paid = change.surcharge_cents == 0 or shop.provider.charge(key, change.surcharge_cents)
+        if is_paid is None and time.time() <= change.pay_by:
+            return Pending("payment", "the surcharge has no result yet")
+        _move(shop, change, "unpaid", "paid" if is_paid else "ended")
         change = _load(shop, key)
     if change.state == "unpaid":
-        return Pending("payment", "the surcharge has no result yet")
+        return Pending("other-change", "another change of the order has no result yet")
     if change.state == "ended":
         # It is not sent again: a restored cluster would have forgotten its refusal.
         shop.provider.refund(key)
@@ -81,48 +90,39 @@ def exists(shop: Shop, key: str) -> bool:
     return shop.db.row("SELECT 1 FROM changes WHERE key = ?", key) is not None
 
 
-def of_purchase(shop: Shop, purchase: str) -> list[Change]:
-    keys = shop.db.column("SELECT key FROM changes WHERE purchase = ?", purchase)
-    return [_load(shop, key) for key in keys]
+def keys_in(shop: Shop, purchase: str, state: State) -> list[str]:
+    query = "SELECT key FROM changes WHERE purchase = ? AND state = ? ORDER BY rowid"
+    return shop.db.column(query, purchase, state)
 
 
 def open_keys(shop: Shop) -> list[str]:
-    query = "SELECT key FROM changes WHERE state IN ('unpaid', 'paid') ORDER BY rowid"
+    """Lists the paid changes first, because the others may wait for them."""
+    query = "SELECT key FROM changes WHERE state IN ('paid', 'unpaid') ORDER BY state, rowid"
     return shop.db.column(query)
 
 
-def ended_keys(shop: Shop) -> list[str]:
-    return shop.db.column("SELECT key FROM changes WHERE state = 'ended' AND surcharge_cents > 0")
-
-
-def _surcharge_cents(
-    shop: Shop, purchase: str, order: Hold, returns: Sequence[Json], added: Sequence[Json]
-) -> int:
-    """Returns the most that the change can cost. The review afterwards refunds any excess.
-
-    A return costs money too, if it takes a discount out of the order.
-    """
+def _added_cents(added: Sequence[Json], quoted: prices.Prices) -> int:
+    """Returns the most that these lines can cost. The review afterwards refunds any excess."""
     cents = 0
     for line in added:
-        cents += prices.quote_unit(shop, purchase, line) * baskets.units_of(line)
-    quote = prices.quote(shop, purchase)
-    item_by_line = {line.id: line.item for line in order.lines or []}
+        cents += max(quoted[item] for item in baskets.items_of(line)) * baskets.units_of(line)
+    return cents
+
+
+def _returned_cents(shop: Shop, purchase: str, order: Hold, returns: Sequence[Json]) -> int:
+    """Returns the least that these returns are worth. That is negative for a discount."""
+    order_prices = prices.of_order(shop, purchase)
+    cents = 0
     for returned in returns:
-        item = returned.get("item") or item_by_line.get(returned["hold"])
-        if item is None:
-            raise ValueError(f"the order {order.id} has no line {returned['hold']!r}")
-        cents -= quote.cents_by_item.get(item, 0) * baskets.units_of(returned)
-    return max(cents, 0)
-
-
-def _collect_surcharge(shop: Shop, change: Change) -> None:
-    is_paid: bool | None = True
-    if change.surcharge_cents > 0:
-        is_paid = shop.provider.charge(change.key, change.surcharge_cents)
-    if is_paid:
-        _move(shop, change, "unpaid", "paid")
-    elif is_paid is False or time.time() > change.pay_by:
-        _move(shop, change, "unpaid", "ended")
+        unit_prices = [
+            order_prices.cents(line.item, line.change)
+            for line in order.lines or []
+            if line.id == returned.get("hold") or line.item == returned.get("item")
+            if line.billable
+        ]
+        # Holdfast refuses a return that fits no line.
+        cents += min(unit_prices, default=0) * baskets.units_of(returned)
+    return cents
 
 
 def _send(shop: Shop, change: Change) -> Done | Refused | Unknown:
@@ -138,8 +138,10 @@ def _send(shop: Shop, change: Change) -> Done | Refused | Unknown:
 
 def _book(shop: Shop, change: Change, order: Hold) -> None:
     with shop.db.transaction():
-        _move(shop, change, "paid", "done")
         lines.remember(shop, change.purchase, order)
+        if _move(shop, change, "paid", "done") and change.lines:
+            number = max((line.change or 0 for line in lines.recall(shop, order)), default=0)
+            shop.db.run("UPDATE changes SET number = ? WHERE key = ?", number or None, change.key)
         purchases.request_review(shop, change.purchase)
 
 
@@ -151,27 +153,18 @@ def _end(shop: Shop, change: Change) -> None:
     shop.provider.refund(change.key)
 
 
-def _move(shop: Shop, change: Change, old: State, new: State) -> None:
-    """Changes the state, unless the callback or the job has got there first."""
+def _move(shop: Shop, change: Change, old: State, new: State) -> bool:
+    """Changes the state. Returns false if another call or another change has got there first."""
     with shop.db.transaction():
         if _load(shop, change.key).state != old:
-            return
+            return False
+        if new == "paid" and keys_in(shop, change.purchase, "paid"):
+            return False
         shop.db.run("UPDATE changes SET state = ? WHERE key = ?", new, change.key)
         if new == "ended":
-            _drop_unused_quotes(shop, change)
-
-
-def _drop_unused_quotes(shop: Shop, ended: Change) -> None:
-    """A buyer must not keep today's price for later by a change that they never pay for."""
-    purchase = purchases.load(shop, ended.purchase)
-    wanted = baskets.lines_of(purchase.terms)
-    for change in of_purchase(shop, purchase.key):
-        if change.state != "ended":
-            wanted += change.lines
-    in_use = {item for line in wanted for item in baskets.items_of(line)}
-    in_use.update(shop.db.column("SELECT item FROM lines WHERE order_id = ?", purchase.order_id))
-    quoted = {item for line in ended.lines for item in baskets.items_of(line)}
-    prices.drop_quotes(shop, purchase.key, quoted - in_use)
+            # The review refunds the surcharge if the process dies before it does.
+            purchases.request_review(shop, change.purchase)
+        return True
 
 
 def _load(shop: Shop, key: str) -> Change:

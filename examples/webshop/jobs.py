@@ -28,10 +28,11 @@ def settle(shop: Shop) -> None:
     _for_each(shop, selling.open_keys, selling.check_out)
     _for_each(shop, changes.open_keys, changes.make)
     _for_each(shop, returns.open_keys, returns.make)
-    _for_each(shop, selling.ended_keys, _refund_late_money)
-    _for_each(shop, changes.ended_keys, _refund_late_money)
+    try:
+        refunds.watch_payments(shop)
+    except Exception:
+        log.exception("the provider's payments cannot be listed; the next run tries again")
     _for_each(shop, refunds.keys_to_review, refunds.review)
-    _for_each(shop, refunds.unsent_keys, refunds.send)
 
 
 def pack(shop: Shop) -> None:
@@ -66,9 +67,3 @@ def _is_delayed(result: object) -> TypeGuard[Pending | Unknown]:
     if isinstance(result, Pending):
         return result.reason not in ("payment", "waiting")
     return isinstance(result, Unknown)
-
-
-def _refund_late_money(shop: Shop, key: str) -> None:
-    """Refunds money that has arrived after its purchase or change had ended."""
-    if shop.provider.received_cents(key) > 0:
-        shop.provider.refund(key)

@@ -16,6 +16,8 @@ from .shop import Shop
 class Line:
     id: str
     item: str
+    # The number of the change that has added the line.
+    change: int | None
     sold: int
     # The units that the buyer pays for now. `None` if Holdfast cannot tell.
     billable: int | None
@@ -32,10 +34,11 @@ def remember(shop: Shop, purchase: str, order: Hold) -> None:
             # A restore can give a line a new id, and its old row would then count too.
             shop.db.run("DELETE FROM lines WHERE order_id = ?", order.id)
         for line in order.lines:
-            values = (order.id, line.id, line.item, line.sold, line.billable, line.ships)
-            shop.db.run("INSERT OR REPLACE INTO lines VALUES (?, ?, ?, ?, ?, ?)", *values)
+            values = (line.id, line.item, line.change, line.sold, line.billable, line.ships)
+            insert = "INSERT OR REPLACE INTO lines VALUES (?, ?, ?, ?, ?, ?, ?)"
+            shop.db.run(insert, order.id, *values)
         # This adds the parts of bundles, which are billable if a buyer keeps one alone.
-        prices.quote(shop, purchase, [line.item for line in order.lines])
+        prices.add_missing(shop, purchase, [line.item for line in order.lines])
         if order.state == "returned":
             _return_erased_lines(shop, order)
 
@@ -47,13 +50,14 @@ def recall(shop: Shop, order: Hold) -> list[Line]:
     """
     known = {}
     for line in order.lines or []:
-        known[line.id] = Line(line.id, line.item, line.sold, line.billable, line.ships)
+        known[line.id] = Line(line.id, line.item, line.change, line.sold, line.billable, line.ships)
     if order.missing_lines:
         for row in shop.db.rows("SELECT * FROM lines WHERE order_id = ?", order.id):
             if row["id"] not in known:
                 known[row["id"]] = Line(
                     id=row["id"],
                     item=row["item"],
+                    change=row["change"],
                     sold=row["sold"],
                     billable=row["billable"],
                     ships=bool(row["ships"]),

@@ -1,5 +1,7 @@
 """Ships the paid orders, and lists their parcels for the packers.
 
+Nothing is packed unless the provider's present amount covers it: see `read_covered_order`.
+
 The shop stores an order, reports its shipment, and then packs the units by which each line's
 `shipped` has grown. So a parcel has no unit that was cancelled meanwhile, and a crash neither
 loses nor repeats one. Nothing else may ship an order while it is in the table `packing`.
@@ -10,8 +12,8 @@ from dataclasses import asdict, dataclass
 
 from holdfast import Hold
 
-from . import purchases
-from .shop import Shop
+from . import accounts, purchases
+from .shop import Postponed, Shop
 
 
 @dataclass(frozen=True)
@@ -30,14 +32,33 @@ class Parcel:
     contents: list[ParcelLine]
 
 
+def read_covered_order(shop: Shop, order_id: str) -> Hold:
+    """Reads an order. Raises `Postponed` unless the provider's present amount covers it."""
+    purchase = shop.db.row("SELECT key FROM purchases WHERE order_id = ?", order_id)
+    if purchase is None:
+        raise Postponed("the shop knows no payment for this order")
+    try:
+        account = accounts.read(shop, purchase["key"])
+    except accounts.NeedsStaff as reason:
+        shop.tell_staff(purchase["key"], f"Check the payment, and ship by hand: {reason}.")
+        raise Postponed("the order's worth is unknown") from reason
+    if account.surplus_cents < 0:
+        debt = f"The buyer owes {-account.surplus_cents} cents."
+        shop.tell_staff(purchase["key"], debt, kind="unpaid")
+        raise Postponed(debt)
+    return account.order
+
+
 def ship(shop: Shop, order: Hold) -> None:
-    """Reports the shipment of an order from the list to ship, unless it must wait for stock."""
+    """Reports the shipment of an order from the list to ship, unless it lacks stock or money."""
     if order.missing_lines:
         # An item was deleted, and its unshipped units are owed back.
         for key in shop.db.column("SELECT key FROM purchases WHERE order_id = ?", order.id):
             purchases.request_review(shop, key)
     if order.short:
         return
+    # The shipment below names the listed units, so it includes none that are added after this.
+    read_covered_order(shop, order.id)
     shop.db.run("INSERT OR IGNORE INTO packing VALUES (?, ?)", order.id, _shipped_as_json(order))
     # The result does not matter: `pack` reads which units have shipped, and the others stay listed.
     shop.client.ship(order)
@@ -46,14 +67,18 @@ def ship(shop: Shop, order: Hold) -> None:
 def pack(shop: Shop, order_id: str) -> None:
     """Makes a parcel of the units that have shipped since the order's last parcel."""
     order = shop.client.get_hold(order_id)
+    if order is None:
+        shop.tell_staff(order_id, "Holdfast has lost this order. Check its last parcel.")
+        shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
+        return
+    if _unpacked(order, _packed(shop, order_id)):
+        # A crash can put a chargeback between the shipment and its parcel.
+        order = read_covered_order(shop, order_id)
     with shop.db.transaction():
-        if order is None:
-            shop.tell_staff(order_id, "Holdfast has lost this order. Check its last parcel.")
-            shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
-            return
-        [stored] = shop.db.column("SELECT packed FROM packing WHERE order_id = ?", order_id)
-        packed: dict[str, int] = json.loads(stored)
-        _add_parcel(shop, order, packed)
+        packed = _packed(shop, order_id)
+        if contents := _unpacked(order, packed):
+            insert = "INSERT INTO parcels (order_id, reference, contents) VALUES (?, ?, ?)"
+            shop.db.run(insert, order.id, order.reference, json.dumps(list(map(asdict, contents))))
         lines = order.lines or []
         if packed.keys() - {line.id for line in lines}:
             shop.tell_staff(order_id, "An item was deleted during the packing. Check the parcel.")
@@ -78,16 +103,20 @@ def parcels(shop: Shop, after: int = 0) -> list[Parcel]:
     return found
 
 
-def _add_parcel(shop: Shop, order: Hold, packed: dict[str, int]) -> None:
+def _packed(shop: Shop, order_id: str) -> dict[str, int]:
+    [stored] = shop.db.column("SELECT packed FROM packing WHERE order_id = ?", order_id)
+    return dict(json.loads(stored))
+
+
+def _unpacked(order: Hold, packed: dict[str, int]) -> list[ParcelLine]:
     contents = []
     for line in order.lines or []:
-        units = line.shipped - packed.get(line.id, 0)
+        # Units that were returned while their parcel waited for money are no longer paid for.
+        units = line.shipped - max(packed.get(line.id, 0), line.came_back)
         # A bundle's part counts as shipped with its bundle, even if it is a ticket.
         if line.ships and units > 0:
-            contents.append(asdict(ParcelLine(line.item, units, line.included)))
-    if contents:
-        insert = "INSERT INTO parcels (order_id, reference, contents) VALUES (?, ?, ?)"
-        shop.db.run(insert, order.id, order.reference, json.dumps(contents))
+            contents.append(ParcelLine(line.item, units, line.included))
+    return contents
 
 
 def _shipped_as_json(order: Hold) -> str:

@@ -1,17 +1,14 @@
-"""Today's prices, and the quotes that keep them for one purchase.
+"""Today's prices, and the prices that each purchase and change keeps from its beginning."""
 
-A purchase keeps the first price that it has got for an item, also in its changes and refunds.
-Quotes belong to the purchase's key, so no other attempt or buyer ever gets them. A change that ends
-unsold leaves no quote behind.
-"""
-
+import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from holdfast import Hold
-
 from .baskets import BasketLine, items_of
 from .shop import Shop
+
+# The cents for one unit of each item.
+Prices = dict[str, int]
 
 
 class NoPrice(Exception):
@@ -19,64 +16,48 @@ class NoPrice(Exception):
 
 
 @dataclass(frozen=True)
-class Quote:
-    """The prices of one purchase."""
+class OrderPrices:
+    """The prices of a purchase, and those of its changes by their numbers."""
 
-    cents_by_item: dict[str, int]
+    of_purchase: Prices
+    of_changes: dict[int, Prices]
 
-    def cents(self, item: str) -> int:
-        if item not in self.cents_by_item:
+    def cents(self, item: str, change: int | None) -> int:
+        """Returns the unit price of a line. `change` is the number of the change that added it."""
+        known = self.of_purchase | self.of_changes.get(change or 0, {})
+        if item not in known:
             raise NoPrice(f"the item {item!r} has no price")
-        return self.cents_by_item[item]
-
-    def order_cents(self, order: Hold) -> int:
-        """Returns the price of a new order or single hold. A bundle's price covers its parts."""
-        lines = order.lines if order.order else [order]
-        if lines is None:
-            raise ValueError(f"the order {order.id} was read without its lines")
-        cents = sum(self.cents(line.item) * line.quantity for line in lines if not line.included)
-        # A discount that exceeds the price is not paid out.
-        return max(cents, 0)
+        return known[item]
 
 
 def set_price(shop: Shop, item: str, cents: int) -> None:
     shop.db.run("INSERT OR REPLACE INTO prices VALUES (?, ?)", item, cents)
 
 
-def quote(shop: Shop, purchase: str, items: Iterable[str] = ()) -> Quote:
-    """Returns a purchase's prices, after it has got today's price for each new one of `items`."""
-    for item in items:
-        shop.db.run(
-            "INSERT OR IGNORE INTO quotes SELECT ?, item, cents FROM prices WHERE item = ?",
-            purchase,
-            item,
-        )
-    rows = shop.db.rows("SELECT item, cents FROM quotes WHERE purchase = ?", purchase)
-    return Quote({row["item"]: row["cents"] for row in rows})
+def today(shop: Shop, items: Iterable[str]) -> Prices:
+    """Returns today's prices of the items that have one."""
+    query = "SELECT cents FROM prices WHERE item = ?"
+    return {item: cents for item in items for cents in shop.db.column(query, item)}
 
 
-def copy_quotes(shop: Shop, source: str, target: str, items: Iterable[str]) -> None:
-    """Gives the purchase `target` the prices that `source` has for these items."""
-    for item in items:
-        shop.db.run(
-            "INSERT OR IGNORE INTO quotes"
-            " SELECT ?, item, cents FROM quotes WHERE purchase = ? AND item = ?",
-            target,
-            source,
-            item,
-        )
+def quote(shop: Shop, lines: Iterable[BasketLine]) -> Prices:
+    """Returns today's price of each item that may serve these lines. Raises `NoPrice`."""
+    items = {item for line in lines for item in items_of(line)}
+    quoted = today(shop, items)
+    if missing := items - quoted.keys():
+        raise NoPrice(f"the items {sorted(missing)} have no price")
+    return quoted
 
 
-def drop_quotes(shop: Shop, purchase: str, items: Iterable[str]) -> None:
-    for item in items:
-        shop.db.run("DELETE FROM quotes WHERE purchase = ? AND item = ?", purchase, item)
+def of_order(shop: Shop, purchase: str) -> OrderPrices:
+    [own] = shop.db.column("SELECT prices FROM purchases WHERE key = ?", purchase)
+    query = "SELECT number, prices FROM changes WHERE purchase = ? AND number IS NOT NULL"
+    of_changes = {number: json.loads(text) for number, text in shop.db.rows(query, purchase)}
+    return OrderPrices(json.loads(own), of_changes)
 
 
-def quote_unit(shop: Shop, purchase: str, line: BasketLine) -> int:
-    """Quotes each item that may serve a requested line, and returns the highest price.
-
-    Raises `NoPrice`.
-    """
-    items = items_of(line)
-    prices = quote(shop, purchase, items)
-    return max(prices.cents(item) for item in items)
+def add_missing(shop: Shop, purchase: str, items: Iterable[str]) -> None:
+    """Gives a purchase today's price for each of these items that it has none for."""
+    with shop.db.transaction():
+        known = today(shop, items) | of_order(shop, purchase).of_purchase
+        shop.db.run("UPDATE purchases SET prices = ? WHERE key = ?", json.dumps(known), purchase)

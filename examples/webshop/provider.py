@@ -16,7 +16,7 @@ class Provider(Protocol):
         """
 
     def received_cents(self, key: str) -> int:
-        """Returns the amount of the key's payment if it is paid and not refunded, or else 0."""
+        """Returns the key's paid amount now: less refunds and chargebacks, but not `pay_out`s."""
 
     def refund(self, key: str) -> None:
         """Pays back all money that the key has now, and cancels a payment that is still open."""
@@ -24,13 +24,27 @@ class Provider(Protocol):
     def pay_out(self, key: str, purchase: str, cents: int) -> None:
         """Pays an amount to the buyer of a purchase, at most once for each key."""
 
+    def paid_out_cents(self, purchase: str) -> int:
+        """Returns the sum of a purchase's `pay_out`s, including those still on their way."""
+
+    def changed_payments(self, cursor: str | None) -> tuple[list[str], str | None]:
+        """Returns the keys whose `received_cents` has changed since a cursor, and the next cursor.
+
+        The first cursor is `None`. A key may come twice, but none may be skipped.
+        """
+
 
 SCHEMA = """
     CREATE TABLE IF NOT EXISTS payments (
         key TEXT PRIMARY KEY,
         cents INTEGER NOT NULL CHECK (cents > 0),
-        state TEXT NOT NULL CHECK (state IN ('open', 'paid', 'declined', 'cancelled'))
+        state TEXT NOT NULL CHECK (state IN ('open', 'paid', 'declined', 'cancelled')),
+        charged_back INTEGER NOT NULL DEFAULT 0
     );
+    CREATE TABLE IF NOT EXISTS events (number INTEGER PRIMARY KEY, key TEXT NOT NULL);
+    CREATE TRIGGER IF NOT EXISTS payment_changed AFTER UPDATE ON payments
+        WHEN 'paid' IN (old.state, new.state)
+        BEGIN INSERT INTO events (key) VALUES (new.key); END;
     CREATE TABLE IF NOT EXISTS payouts (
         key TEXT PRIMARY KEY,
         purchase TEXT NOT NULL,
@@ -46,15 +60,16 @@ class StandInProvider:
         self.db = Database(path, SCHEMA)
 
     def charge(self, key: str, cents: int) -> bool | None:
-        self.db.run("INSERT INTO payments VALUES (?, ?, 'open') ON CONFLICT DO NOTHING", key, cents)
+        insert = "INSERT INTO payments VALUES (?, ?, 'open', 0) ON CONFLICT DO NOTHING"
+        self.db.run(insert, key, cents)
         [state] = self.db.column("SELECT state FROM payments WHERE key = ?", key)
         if state == "open":
             return None
-        return bool(state == "paid")
+        return self.received_cents(key) > 0
 
     def received_cents(self, key: str) -> int:
-        paid = self.db.column("SELECT cents FROM payments WHERE key = ? AND state = 'paid'", key)
-        return sum(paid)
+        query = "SELECT cents - charged_back FROM payments WHERE key = ? AND state = 'paid'"
+        return sum(self.db.column(query, key))
 
     def refund(self, key: str) -> None:
         self.db.run("UPDATE payments SET state = 'cancelled' WHERE key = ?", key)
@@ -62,6 +77,14 @@ class StandInProvider:
     def pay_out(self, key: str, purchase: str, cents: int) -> None:
         insert = "INSERT INTO payouts VALUES (?, ?, ?) ON CONFLICT DO NOTHING"
         self.db.run(insert, key, purchase, cents)
+
+    def paid_out_cents(self, purchase: str) -> int:
+        return sum(self.db.column("SELECT cents FROM payouts WHERE purchase = ?", purchase))
+
+    def changed_payments(self, cursor: str | None) -> tuple[list[str], str | None]:
+        query = "SELECT * FROM events WHERE number > ? ORDER BY number"
+        events = self.db.rows(query, int(cursor or 0))
+        return [event["key"] for event in events], str(events[-1]["number"]) if events else cursor
 
     def pay(self, key: str) -> None:
         """Acts as the buyer who pays. Like a bank transfer, this works after a cancellation too."""
@@ -71,5 +94,6 @@ class StandInProvider:
         """Acts as the bank that declines an open payment."""
         self.db.run("UPDATE payments SET state = 'declined' WHERE key = ? AND state = 'open'", key)
 
-    def paid_out_cents(self, purchase: str) -> int:
-        return sum(self.db.column("SELECT cents FROM payouts WHERE purchase = ?", purchase))
+    def set_chargeback(self, key: str, cents: int) -> None:
+        """Acts as the bank that takes back a part of a payment. 0 ends the dispute."""
+        self.db.run("UPDATE payments SET charged_back = min(?, cents) WHERE key = ?", cents, key)

@@ -1,4 +1,4 @@
-"""The shop's record of each purchase: its terms, its verdict, its order and its payment."""
+"""The shop's record of each purchase: its terms, its prices, its verdict and its order."""
 
 import json
 from dataclasses import dataclass
@@ -8,6 +8,7 @@ from urllib.parse import quote, urlencode
 from holdfast import Hold, Purchase
 
 from . import lines
+from .prices import Prices
 from .shop import Postponed, Shop
 
 
@@ -20,14 +21,17 @@ class StoredPurchase:
     pay_within_ms: int | None
     state: Literal["open", "sold", "ended"]
     order_id: str | None
-    paid_cents: int
+    giver: str | None
+    credit_cents: int
     exchange_attempt: int
     reviews_requested: int
 
 
-def insert(shop: Shop, key: str, terms: Purchase, pay_within_ms: int | None) -> None:
-    statement = "INSERT INTO purchases (key, terms, pay_within_ms) VALUES (?, ?, ?)"
-    shop.db.run(statement, key, json.dumps(terms), pay_within_ms)
+def insert(
+    shop: Shop, key: str, terms: Purchase, prices: Prices, pay_within_ms: int | None
+) -> None:
+    statement = "INSERT INTO purchases (key, terms, prices, pay_within_ms) VALUES (?, ?, ?, ?)"
+    shop.db.run(statement, key, json.dumps(terms), json.dumps(prices), pay_within_ms)
 
 
 def exists(shop: Shop, key: str) -> bool:
@@ -44,24 +48,23 @@ def load(shop: Shop, key: str) -> StoredPurchase:
         pay_within_ms=row["pay_within_ms"],
         state=row["state"],
         order_id=row["order_id"],
-        paid_cents=row["paid_cents"],
+        giver=row["giver"],
+        credit_cents=row["credit_cents"],
         exchange_attempt=row["exchange_attempt"],
         reviews_requested=row["reviews_requested"],
     )
 
 
-def book_sale(shop: Shop, key: str, order: Hold, paid_cents: int) -> None:
-    """Books the payment once, and stores the order's id each time: a restore can change the id."""
+def book_sale(shop: Shop, key: str, order: Hold) -> None:
+    """Marks a purchase as sold, and stores its order's id, which a restore can change."""
     with shop.db.transaction():
         purchase = load(shop, key)
         if purchase.state == "ended":
             shop.tell_staff(key, f"The purchase was refunded, but {order.id} is sold. Return it.")
             return
-        if purchase.state == "open":
-            update = "UPDATE purchases SET state = 'sold', paid_cents = ? WHERE key = ?"
-            shop.db.run(update, paid_cents, key)
         if purchase.order_id != order.id:
-            shop.db.run("UPDATE purchases SET order_id = ? WHERE key = ?", order.id, key)
+            update = "UPDATE purchases SET state = 'sold', order_id = ? WHERE key = ?"
+            shop.db.run(update, order.id, key)
             # After a crash, the order may have lost units before the shop knew of it.
             request_review(shop, key)
         lines.remember(shop, key, order)
@@ -108,3 +111,13 @@ def request_review(shop: Shop, key: str) -> None:
     """
     update = "UPDATE purchases SET reviews_requested = reviews_requested + 1 WHERE key = ?"
     shop.db.run(update, key)
+
+
+def finish_review(shop: Shop, purchase: StoredPurchase) -> None:
+    """Ends the requests that `purchase` had when it was loaded."""
+    with shop.db.transaction():
+        update = "UPDATE purchases SET reviews_done = ? WHERE key = ?"
+        shop.db.run(update, purchase.reviews_requested, purchase.key)
+        # The balance of an exchange depends on that of its giver.
+        for receiver in shop.db.column("SELECT key FROM purchases WHERE giver = ?", purchase.key):
+            request_review(shop, receiver)

@@ -1,4 +1,4 @@
--- The shop's tables. Money is in cents.
+-- The shop's tables. Money is in cents. A column `prices` is JSON: the cents of each item.
 
 -- Every key that a caller has used, with its request as JSON. The provider names payments by
 -- these keys, so purchases, changes and returns share them.
@@ -18,10 +18,13 @@ CREATE TABLE IF NOT EXISTS prices (
 CREATE TABLE IF NOT EXISTS purchases (
     key TEXT PRIMARY KEY,
     terms TEXT NOT NULL,
+    prices TEXT NOT NULL,
     pay_within_ms INTEGER,
     state TEXT NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'sold', 'ended')),
     order_id TEXT UNIQUE,
-    paid_cents INTEGER NOT NULL DEFAULT 0,
+    -- For an exchange: the purchase that has passed the units on, and its price for them.
+    giver TEXT REFERENCES purchases,
+    credit_cents INTEGER NOT NULL DEFAULT 0,
     -- For a waiting list: the number in the key of the exchange that makes the order.
     exchange_attempt INTEGER NOT NULL DEFAULT 1,
     -- A flag would lose a request that arrives during a review, so these are counters.
@@ -29,22 +32,16 @@ CREATE TABLE IF NOT EXISTS purchases (
     reviews_done INTEGER NOT NULL DEFAULT 0
 );
 CREATE INDEX IF NOT EXISTS purchases_by_state ON purchases (state);
+CREATE INDEX IF NOT EXISTS purchases_by_giver ON purchases (giver);
 CREATE INDEX IF NOT EXISTS purchases_to_review ON purchases (key)
     WHERE reviews_done < reviews_requested;
-
--- The prices that a purchase keeps.
-CREATE TABLE IF NOT EXISTS quotes (
-    purchase TEXT NOT NULL REFERENCES purchases,
-    item TEXT NOT NULL,
-    cents INTEGER NOT NULL,
-    PRIMARY KEY (purchase, item)
-);
 
 -- Each order's lines as Holdfast last showed them.
 CREATE TABLE IF NOT EXISTS lines (
     order_id TEXT NOT NULL,
     id TEXT NOT NULL,
     item TEXT NOT NULL,
+    change INTEGER,
     sold INTEGER NOT NULL,
     billable INTEGER,
     ships INTEGER NOT NULL,
@@ -56,10 +53,13 @@ CREATE TABLE IF NOT EXISTS changes (
     purchase TEXT NOT NULL REFERENCES purchases,
     returns TEXT NOT NULL,
     lines TEXT NOT NULL,
+    prices TEXT NOT NULL,
     surcharge_cents INTEGER NOT NULL,
     -- In seconds of Unix time.
     pay_by REAL NOT NULL,
-    state TEXT NOT NULL DEFAULT 'unpaid' CHECK (state IN ('unpaid', 'paid', 'done', 'ended'))
+    state TEXT NOT NULL DEFAULT 'unpaid' CHECK (state IN ('unpaid', 'paid', 'done', 'ended')),
+    -- Holdfast's number for the change, once it has added lines.
+    number INTEGER
 );
 CREATE INDEX IF NOT EXISTS changes_by_purchase ON changes (purchase);
 CREATE INDEX IF NOT EXISTS changes_by_state ON changes (state);
@@ -72,13 +72,11 @@ CREATE TABLE IF NOT EXISTS returns (
     is_answered INTEGER NOT NULL DEFAULT FALSE
 );
 
-CREATE TABLE IF NOT EXISTS refunds (
-    key TEXT PRIMARY KEY,
-    purchase TEXT NOT NULL REFERENCES purchases,
-    cents INTEGER NOT NULL,
-    is_sent INTEGER NOT NULL DEFAULT FALSE
+-- One row: how far the shop has read the provider's list of changed payments.
+CREATE TABLE IF NOT EXISTS payment_feed (
+    cursor TEXT
 );
-CREATE INDEX IF NOT EXISTS refunds_by_purchase ON refunds (purchase);
+INSERT INTO payment_feed SELECT NULL WHERE NOT EXISTS (SELECT 1 FROM payment_feed);
 
 -- The orders that are being shipped. `packed` is JSON: each line's units that need no new parcel.
 CREATE TABLE IF NOT EXISTS packing (

@@ -22,9 +22,8 @@ def begin(
         if shop.claim_key(key, terms):
             # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.
             is_order = "item" not in terms
-            purchases.insert(shop, key, terms, pay_within_ms if is_order else None)
-            for line in baskets.lines_of(terms):
-                prices.quote_unit(shop, key, line)
+            quoted = prices.quote(shop, baskets.lines_of(terms))
+            purchases.insert(shop, key, terms, quoted, pay_within_ms if is_order else None)
     return check_out(shop, key)
 
 
@@ -44,7 +43,7 @@ def check_out(shop: Shop, key: str) -> Sold | NotSold | Pending:
     if isinstance(result, Sold) and "item" in purchase.terms:
         result = waiting.exchange_for_order(shop, purchase, result.hold)
     if isinstance(result, Sold):
-        purchases.book_sale(shop, key, result.hold, shop.provider.received_cents(key))
+        purchases.book_sale(shop, key, result.hold)
     if isinstance(result, NotSold) and purchases.load(shop, key).state == "open":
         # The order was sold and returned before the shop booked it, so nobody has refunded it.
         refund(shop, key)
@@ -53,8 +52,13 @@ def check_out(shop: Shop, key: str) -> Sold | NotSold | Pending:
 
 def charge(shop: Shop, key: str, order: Hold) -> bool | None:
     """Begins the payment for held units, and returns its result so far."""
-    cents = prices.quote(shop, key).order_cents(order)
-    if cents == 0:
+    quoted = prices.of_order(shop, key).of_purchase
+    lines = order.lines if order.order else [order]
+    if lines is None:
+        raise ValueError(f"the order {order.id} was read without its lines")
+    # A bundle's price covers its parts.
+    cents = sum(quoted[line.item] * line.quantity for line in lines if not line.included)
+    if cents <= 0:
         return True
     return shop.provider.charge(key, cents)
 
@@ -72,21 +76,27 @@ def refund(shop: Shop, key: str) -> None:
 def book_exchange(shop: Shop, key: str, order: Hold, giver: str) -> None:
     """Books the order with which an exchange has passed units on from the purchase `giver`.
 
-    `key` is that of the exchange. The units keep the giver's prices, and count as paid.
-    After a crash, repeat the exchange and this call.
+    `key` is that of the exchange. The units keep the giver's price, and the giver's payment
+    covers them. After a crash, repeat the exchange and this call.
     """
+    if purchases.exists(shop, key):
+        shop.claim_key(key, {"giver": giver})  # Raises if the key belongs to another request.
+        purchases.book_sale(shop, key, order)
+        return
+    giver_lines = purchases.read_order(shop, giver).lines or []
+    [given] = (line for line in giver_lines if line.id == order.replaces)
+    cents = prices.of_order(shop, giver).cents(given.item, given.change)
+    units = sum(line.quantity for line in order.lines or [] if not line.included)
+    # Units that were passed on are no longer sold in the giver's line, and stay billable there.
+    credit_cents = cents * min(units, (given.billable or 0) - given.sold)
     with shop.db.transaction():
         if shop.claim_key(key, {"giver": giver}):
             # No checkout has made this order, so it has no terms to repeat.
-            purchases.insert(shop, key, terms={}, pay_within_ms=None)
-            prices.copy_quotes(shop, giver, key, [line.item for line in order.lines or []])
-        purchases.book_sale(shop, key, order, prices.quote(shop, key).order_cents(order))
-        purchases.request_review(shop, giver)
+            purchases.insert(shop, key, terms={}, prices={given.item: cents}, pay_within_ms=None)
+            update = "UPDATE purchases SET giver = ?, credit_cents = ? WHERE key = ?"
+            shop.db.run(update, giver, credit_cents, key)
+        purchases.book_sale(shop, key, order)
 
 
 def open_keys(shop: Shop) -> list[str]:
     return shop.db.column("SELECT key FROM purchases WHERE state = 'open' ORDER BY rowid")
-
-
-def ended_keys(shop: Shop) -> list[str]:
-    return shop.db.column("SELECT key FROM purchases WHERE state = 'ended' ORDER BY rowid")

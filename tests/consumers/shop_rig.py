@@ -123,7 +123,7 @@ class Rig:
 
     def has_work(self) -> bool:
         """Returns whether a change, a return or a refund is unfinished."""
-        lists = changes.open_keys, returns.open_keys, refunds.keys_to_review, refunds.unsent_keys
+        lists = changes.open_keys, returns.open_keys, refunds.keys_to_review
         return any(find(self.shop) for find in lists)
 
     def state(self, table: str, key: str) -> str:

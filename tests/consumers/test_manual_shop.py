@@ -1,8 +1,9 @@
 """Runs examples/webshop over random histories with the goods of all guides.
 
-The shop is killed between its steps, its callbacks are lost, and its prices change. The test keeps
-its own record of shelves, parcels and prices. In the end each buyer has paid for exactly what they
-keep, and each parcel has had what was on the shelf. `SHOP_SEEDS=200` runs more.
+The shop is killed between its steps, its callbacks are lost, and its prices change. The provider
+refunds and charges back. The test keeps its own record of shelves, parcels and prices. Each parcel
+has had what was on the shelf, and was covered by the provider's amount at that moment. In the end
+each buyer has paid for exactly what they keep. `SHOP_SEEDS=200` runs more.
 """
 
 import os
@@ -49,6 +50,7 @@ def is_at_rest(client: Client, items: Iterable[str]) -> bool:
 class Line:
     id: str
     item: str
+    cents: int
     unsent: int
     sent: int = 0
 
@@ -57,12 +59,16 @@ class Line:
 class Order:
     key: str
     id: str
-    # The first price that the order has seen for each item.
-    prices: dict[str, int]
-    # Money that no provider has seen: an exchange has moved it.
-    other_cents: int = 0
+    # The order whose exchange has made this one, and the price of those units.
+    giver: "Order | None" = None
+    credit_cents: int = 0
+    passed_on_cents: int = 0
     surcharges: list[str] = field(default_factory=list)
     lines: list[Line] = field(default_factory=list)
+
+    def worth_cents(self):
+        kept = sum(line.cents * (line.sent + line.unsent) for line in self.lines)
+        return kept + self.passed_on_cents
 
 
 class History:
@@ -74,6 +80,8 @@ class History:
         for item, cents in PRICES.items():
             self.set_price(item, cents)
         self.orders, self.shelf, self.deleted = {}, Counter(TOTALS), set()
+        # The payments that are taken back now, and the orders that have ever had one.
+        self.disputes, self.was_disputed = set(), set()
         self.spread = self.dice.sample(MAY_SPREAD, seed % 2 * 4)
         for item, total in TOTALS.items():
             parts = [{"item": it, "quantity": n} for it, n in PARTS.get(item, {}).items()]
@@ -98,11 +106,16 @@ class History:
         items = (item for line in lines for item in line.get("from") or [line["item"]])
         return {item: self.prices[item] for item in items}
 
-    def add_lines(self, order, lines):
-        for line in (it for it in lines if it.item in PRICES):
-            order.prices.setdefault(line.item, self.prices[line.item])
-            if not line.included:
-                order.lines.append(Line(line.id, line.item, line.quantity))
+    def add_lines(self, order, lines, quoted):
+        for line in (it for it in lines if not it.included):
+            order.lines.append(Line(line.id, line.item, quoted[line.item], line.quantity))
+
+    def surplus_cents(self, order):
+        """Returns the money that the provider has for an order now, less the order's worth."""
+        cents = self.rig.net_cents(order.key, *order.surcharges) - order.worth_cents()
+        if order.giver:
+            cents += max(order.credit_cents + min(self.surplus_cents(order.giver), 0), 0)
+        return cents
 
     def maybe_settle(self):
         """The job runs only each minute, so an order can change again before its review."""
@@ -164,25 +177,52 @@ class History:
             self.rig.pay(key)
             assert self.rig.state("purchases", key) == "sold"
         if order_id := purchases.load(self.rig.shop, key).order_id:
-            order = self.orders[key] = Order(key, order_id, quoted)
-            self.add_lines(order, self.client.get_hold(order_id).lines)
+            order = self.orders[key] = Order(key, order_id)
+            self.add_lines(order, self.client.get_hold(order_id).lines, quoted)
 
     def repeat_callback(self):
         keys = self.rig.provider.db.column("SELECT key FROM payments ORDER BY rowid")
         self.rig.attempt(jobs.on_payment, next(iter(self.dice.sample(keys, len(keys)))))
 
-    def buy_more(self):
-        (order, _), key, lines = self.pick(bool), next(self.keys), self.basket(1)
+    def buy_more(self, order=None, lines=None):
+        order, key, lines = order or self.pick(bool)[0], next(self.keys), lines or self.basket(1)
         quoted = self.prices_of(lines)
         order.surcharges.append(key)
         self.rig.submit(changes.begin, key, order.key, added=lines)
+        if self.dice.random() < 0.2:
+            self.change_prices()
         self.rig.pay(key)
         if self.rig.state("changes", key) == "done":
-            order.prices = quoted | order.prices
             now = self.client.get_hold(order.id)
-            self.add_lines(order, [it for it in now.lines if it.change == now.changes])
+            self.add_lines(order, [it for it in now.lines if it.change == now.changes], quoted)
         else:
             assert self.rig.payment(key) == "cancelled"
+
+    def buy_the_same_again(self):
+        order, line = self.pick(lambda it: it.item in ("coat", "scarf", "mug", "set"))
+        self.set_price(line.item, line.cents + self.dice.choice([-100, 5000]))
+        self.buy_more(order, [{"item": line.item, "quantity": self.dice.randint(1, 3)}])
+
+    def lose_a_payment(self):
+        """The provider refunds a payment, or charges a part of it back. No job may have seen it."""
+        order, _ = self.pick(bool)
+        provider = self.rig.provider
+        keys = [it for it in (order.key, *order.surcharges) if provider.received_cents(it)]
+        key = next(iter(self.dice.sample(keys, len(keys))))
+        if self.dice.random() < 0.5:
+            provider.refund(key)
+        else:
+            provider.set_chargeback(key, self.dice.choice([1, 700, 10**6]))
+        self.disputes.add(key)
+        self.was_disputed.add(order.key)
+        if self.dice.random() < 0.5:
+            self.rig.attempt(jobs.on_payment, key)
+
+    def regain_a_payment(self):
+        key = next(iter(sorted(self.disputes)))
+        self.disputes.remove(key)
+        self.rig.provider.set_chargeback(key, 0)
+        self.rig.provider.pay(key)
 
     def take_back(self, order, returned):
         key = next(self.keys)
@@ -248,11 +288,10 @@ class History:
         terms = {"key": key, "buyer": key, "reference": key, "returns": given, "confirm": True}
         if isinstance(new := self.client.place_order([wish], **terms), Held):
             self.rig.finish(selling.book_exchange, key, new.hold, order.key)
-            price = order.prices[line.item]
-            gift = Order(key, new.hold.id, {line.item: price}, other_cents=price * units)
+            gift = Order(key, new.hold.id, giver=order, credit_cents=line.cents * units)
             self.orders[key] = gift
-            self.add_lines(gift, new.hold.lines)
-            order.other_cents -= gift.other_cents
+            self.add_lines(gift, new.hold.lines, {line.item: line.cents})
+            order.passed_on_cents += gift.credit_cents
             line.unsent -= units
         self.maybe_settle()
 
@@ -269,7 +308,9 @@ class History:
         return parcel
 
     def ship_a_line_by_hand(self):
-        _, line = self.pick(lambda it: it.unsent and it.item in ("coat", "scarf"))
+        order, some = self.pick(lambda it: it.unsent and it.item in ("coat", "scarf"))
+        # The refund of a deleted item assumes that its older lines have shipped first.
+        line = next(it for it in order.lines if it.unsent and it.item == some.item)
         assert isinstance(self.client.ship(line.id), Done)
         self.send(line)
 
@@ -279,8 +320,11 @@ class History:
 
     def pack(self):
         self.rig.finish(jobs.pack)
+        waiting = (self.order_with(it.id) for it in self.client.orders_to_ship())
+        self.done["withheld"] += sum(self.surplus_cents(it) < 0 for it in waiting)
         for parcel in packing.parcels(self.rig.shop, after=self.last_parcel):
             order, self.last_parcel = self.order_with(parcel.order_id), parcel.number
+            assert self.surplus_cents(order) >= 0, f"the parcel of {order.key} is not paid for"
             packed = sum((Counter({it.item: it.units}) for it in parcel.contents), Counter())
             assert packed == sum(map(self.send, order.lines), Counter()), order.key
 
@@ -332,23 +376,42 @@ class History:
                     line.unsent = 0
             self.review(order)
 
+    def take(self, step):
+        """Takes a step, in which no payout may exceed the money that the provider has left."""
+        paid_out = {key: self.rig.provider.paid_out_cents(key) for key in self.orders}
+        step()
+        self.done[step.__name__] += 1
+        for key, before in paid_out.items():
+            if self.rig.provider.paid_out_cents(key) > before:
+                assert self.surplus_cents(self.orders[key]) >= 0, f"{key} is refunded too much"
+
     def run(self):
         rare = [self.close, self.delete, self.delete, self.pack_after_a_crash, self.send_all_back]
         rare += [self.collapse, self.collapse]
         rare += [self.wait_for_a_lamp, self.change_prices] * 2
+        rare += [self.buy_the_same_again, self.regain_a_payment] * 2
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
+        usual += [self.lose_a_payment]
         usual += [self.count_teapots, self.repeat_callback, self.return_the_rest]
         for step in [*self.dice.choices(rare + 4 * usual, k=STEPS), self.break_a_bundle]:
             with suppress(StopIteration):
-                step()
-                self.done[step.__name__] += 1
+                self.take(step)
+        self.take(self.pack)
+        while self.disputes:
+            self.regain_a_payment()
         self.count_teapots(delivered=2 * PRE_ORDERS)
         self.cancel_broken_bundles()
         # An order is short while the lines of a deleted item are being erased.
         wait_until("none waits", lambda: not any(it.short for it in self.client.orders_to_ship()))
         self.pack()
+        # The review of a giver requests that of each receiver.
         self.rig.settle()
+        for _ in (it for it in self.orders.values() if it.giver):
+            self.rig.settle()
+
+    def has_lost_money(self, order):
+        return order.key in self.was_disputed or (order.giver and self.has_lost_money(order.giver))
 
     def check(self):
         wait_until("write-offs are at home", lambda: is_at_rest(self.client, MAY_SPREAD))
@@ -356,13 +419,14 @@ class History:
         assert not self.rig.has_work()
         reported = set()
         for kind, subject in self.rig.notes():
-            assert kind == "check" and self.deleted and subject in self.orders, (kind, subject)
-            reported.add(subject)
+            if kind == "unpaid":
+                assert self.has_lost_money(self.orders[subject]), subject
+            else:
+                assert self.deleted and subject in self.orders, subject
+                reported.add(subject)
         sold = Counter()
         for number, order in self.orders.items():
-            paid = self.rig.net_cents(number, *order.surcharges) + order.other_cents
-            kept = sum(order.prices[it.item] * (it.sent + it.unsent) for it in order.lines)
-            assert paid == kept, (number, order)
+            assert self.surplus_cents(order) == 0, (number, order)
             for line in order.lines:
                 is_reported = number in reported and self.is_stranded(line)
                 assert is_reported or not contents(line.item, line.unsent), (number, line)
@@ -390,7 +454,7 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, t
                 history.run()
                 history.check()
             assert not failures_in(caplog)
-    assert len(+done) == 23, done
+    assert len(+done) == 27, done
 
 
 def test_refunds_survive_discounts_and_lost_prices(binary, tmp_path):

@@ -38,7 +38,7 @@ class Shop:
         assert [" ".join(self.page["print"].call_args.args)] == OUTPUT.findall(RECIPE)
         self.webshop, self.bank = self.page["shop"], self.page["provider"]
         self.bank.db.run("DELETE FROM payments")
-        for table in ("quotes", "purchases", "keys"):
+        for table in ("purchases", "keys"):
             self.webshop.db.run(f"DELETE FROM {table}")
         prices.set_price(self.webshop, "hot", 100)
         self.client = self.webshop.client

@@ -167,7 +167,7 @@ def test_review_waits_for_a_change_without_an_answer(shop, shop_node):
 
 def test_basket_that_raises_stops_no_other_purchase(shop, caplog):
     broken = {"buyer": "bob", "lines": [{"item": "mug", "quantity": "2"}]}
-    purchases.insert(shop.shop, "broken", broken, pay_within_ms=None)
+    purchases.insert(shop.shop, "broken", broken, {"mug": 1200}, pay_within_ms=None)
     shop.begin("ann", mug=1)
     shop.provider.pay("ann")
     shop.settle()
@@ -219,7 +219,9 @@ def test_order_that_raises_stops_no_other_parcel_or_refund(shop):
         changes.begin(shop.shop, f"{key}-less", key, returns=[ONE_MUG])
     with (
         patch.object(shop.client, "ship", failing_for(first.id, shop.client.ship)),
-        patch.object(shop.provider, "pay_out", failing_for("ann/refund-1", shop.provider.pay_out)),
+        patch.object(
+            shop.provider, "pay_out", failing_for("ann/refund-after-0", shop.provider.pay_out)
+        ),
     ):
         shop.settle()
         assert shop.packed() == [("mug", 2)]

@@ -1,0 +1,248 @@
+"""The rule of examples/webshop: nothing is packed unless the provider's present amount covers it.
+
+Each case compares the parcels with the money that the provider has kept.
+"""
+
+from unittest.mock import Mock, patch
+
+import pytest
+from holdfast import Client, Done, NotSold
+from servers import dev_node, wait_until
+from shop_rig import Rig
+from test_webshop import ONE_MUG, killed_at_each_step, shop
+from webshop import changes, jobs, packing, prices, purchases, returns, selling
+
+__all__ = ["killed_at_each_step", "shop"]
+
+ONE_CAP = {"item": "cap", "quantity": 1}
+BRIEF = {"ttl_ms": 1000, "max_ttl_ms": 1000, "max_lifetime_ms": 1000}
+
+
+def add(shop, key, *lines, returns=()):
+    changes.begin(shop.shop, key, "ann", returns=returns, added=lines)
+    shop.pay(key)
+
+
+@pytest.mark.parametrize("terms", [{"item": "cap", "lines": [{"item": "mug", "quantity": 9}]}, {}])
+def test_purchase_has_either_an_item_or_lines(shop, terms):
+    with pytest.raises(ValueError, match="either `item` or `lines`"):
+        selling.begin(shop.shop, "ann", {"buyer": "ann"} | terms)
+    assert not shop.has_stored("ann") and not shop.payments() and shop.available("mug") == 9
+
+
+@pytest.mark.parametrize("has_callback", [True, False])
+@pytest.mark.parametrize("key", ["ann", "more"])
+def test_refund_at_the_provider_stops_the_parcel_and_is_not_paid_again(shop, key, has_callback):
+    shop.buy("ann", mug=1)
+    add(shop, "more", ONE_CAP)
+    shop.settle()
+    shop.provider.refund(key)
+    if has_callback:
+        jobs.on_payment(shop.shop, key)
+    assert shop.packed() == [] and shop.notes() == [("unpaid", "ann")]
+    returns.take_back(shop.shop, "back", "ann")
+    shop.settle()
+    assert (shop.net_cents("ann", "more"), shop.packed()) == (0, [])
+
+
+def test_chargeback_of_a_parcel_is_reported_and_not_paid_again(shop):
+    shop.buy("ann", mug=2)
+    shop.settle()
+    assert shop.packed() == [("mug", 2)]
+    shop.provider.set_chargeback("ann", 2000)
+    shop.settle()
+    assert shop.notes() == [("unpaid", "ann")]
+    returns.take_back(shop.shop, "back", "ann", after_shipment=True)
+    shop.settle()
+    assert (shop.provider.paid_out_cents("ann"), shop.net_cents("ann")) == (400, 0)
+
+
+def test_order_is_packed_once_the_amount_covers_it_again(shop):
+    shop.buy("ann", mug=1, cap=1)
+    shop.provider.set_chargeback("ann", 701)
+    changes.begin(shop.shop, "less", "ann", returns=[ONE_CAP])
+    shop.settle()
+    assert shop.packed() == [] and len(list(shop.client.orders_to_ship())) == 1
+    shop.provider.set_chargeback("ann", 0)
+    shop.settle()
+    assert (shop.packed(), shop.net_cents("ann")) == ([("mug", 1)], 1200)
+
+
+def test_refund_that_has_failed_is_not_paid_after_a_chargeback(shop):
+    shop.buy("ann", mug=1)
+    returns.take_back(shop.shop, "back", "ann")
+    with patch.object(shop.provider, "pay_out", side_effect=OSError("no answer")):
+        shop.settle()
+    shop.provider.refund("ann")
+    shop.settle()
+    assert shop.net_cents("ann") == 0 and not shop.has_work()
+
+
+def test_payout_that_arrives_late_is_not_paid_twice(shop):
+    shop.buy("ann", mug=3)
+    changes.begin(shop.shop, "less", "ann", returns=[ONE_MUG])
+    pay_out = shop.provider.pay_out
+    with patch.object(shop.provider, "pay_out", side_effect=OSError("no answer")) as lost:
+        shop.settle()
+    changes.begin(shop.shop, "still-less", "ann", returns=[ONE_MUG])
+
+    def overtaken(*arguments):
+        pay_out(*lost.call_args.args)
+        pay_out(*arguments)
+
+    with patch.object(shop.provider, "pay_out", overtaken):
+        shop.settle()
+    shop.settle()
+    assert shop.net_cents("ann") == 1200 and not shop.has_work()
+
+
+@pytest.mark.parametrize("is_returned", [True, False])
+def test_chargeback_between_the_shipment_and_its_parcel_stops_the_parcel(shop, is_returned):
+    packing.ship(shop.shop, shop.buy("ann", mug=1))
+    shop.provider.refund("ann")
+    assert shop.packed() == []
+    if is_returned:
+        returns.take_back(shop.shop, "back", "ann", after_shipment=True)
+    else:
+        shop.provider.pay("ann")
+    assert shop.packed() == ([] if is_returned else [("mug", 1)])
+    assert not packing.stored_order_ids(shop.shop)
+
+
+@pytest.mark.parametrize(("cents", "packed"), [(9000, []), (500, [("jug", 1)])])
+def test_late_payment_that_gets_another_item_must_cover_it(shop, cents, packed):
+    shop.client.put_item("cup", {"total": 1, "hold": BRIEF})
+    shop.client.put_item("jug", {"total": 1})
+    prices.set_price(shop.shop, "cup", 900)
+    prices.set_price(shop.shop, "jug", cents)
+    selling.begin(shop.shop, "ann", {"buyer": "ann", "lines": [{"from": ["cup", "jug"]}]})
+    wait_until("the order has expired", lambda: shop.available("cup") == 1)
+    shop.client.place("cup", 1, key="rival", buyer="rival")
+    shop.client.close_item("cup")
+    shop.pay("ann")
+    shop.settle()
+    assert [line.item for line in purchases.read_order(shop.shop, "ann").lines] == ["jug"]
+    assert (shop.packed(), shop.net_cents("ann")) == (packed, min(cents, 900))
+    returns.take_back(shop.shop, "back", "ann", after_shipment=True)
+    shop.settle()
+    assert shop.net_cents("ann") == 0
+
+
+def test_added_units_cost_todays_price_and_each_line_keeps_its_own(shop):
+    first = shop.buy("ann", mug=1).lines[0]
+    prices.set_price(shop.shop, "mug", 9000)
+    add(shop, "more", {"item": "mug", "quantity": 3})
+    prices.set_price(shop.shop, "mug", 10)
+    shop.settle()
+    assert shop.net_cents("ann", "more") == 1200 + 27_000
+    added = purchases.read_order(shop.shop, "ann").lines[1]
+    for key, line, left in ("new", added, 1200 + 18_000), ("old", first, 18_000):
+        changes.begin(shop.shop, key, "ann", returns=[{"hold": line.id, "quantity": 1}])
+        shop.settle()
+        assert shop.net_cents("ann", "more") == left
+    assert (shop.packed(), shop.notes()) == ([("mug", 2)], [])
+
+
+def test_two_changes_keep_their_own_prices_through_a_crash(shop):
+    for step in range(1, 6):
+        key = f"ann-{step}"
+        shop.client.put_item(key, {"total": 9})
+        prices.set_price(shop.shop, key, 100)
+        shop.buy(key, **{key: 1})
+        for name, units, cents in ("cheap", 1, 200), ("dear", 5, 9000):
+            prices.set_price(shop.shop, key, cents)
+            changes.begin(shop.shop, f"{key}-{name}", key, added=[{"item": key, "quantity": units}])
+            shop.provider.pay(f"{key}-{name}")
+        shop.kill_at(step, jobs.on_payment, f"{key}-dear")
+        jobs.on_payment(shop.shop, f"{key}-cheap")
+        shop.settle()
+        assert shop.net_cents(key, f"{key}-cheap", f"{key}-dear") == 45_300
+    assert not shop.has_work() and not shop.notes()
+
+
+def test_deleted_item_is_refunded_at_the_price_of_its_unshipped_line(shop):
+    shop.buy("ann", mug=1)
+    assert shop.packed() == [("mug", 1)]
+    prices.set_price(shop.shop, "mug", 9000)
+    add(shop, "more", ONE_MUG, ONE_CAP)
+    shop.client.delete_item("mug")
+    wait_until("the cap is packed", lambda: shop.packed() == [("mug", 1), ("cap", 1)])
+    shop.settle()
+    assert shop.net_cents("ann", "more") == 1900
+
+
+def test_units_that_nobody_has_paid_for_are_not_packed(shop):
+    order = shop.buy("ann", mug=1)
+    assert isinstance(shop.client.change(order.id, key="by-hand", lines=[ONE_MUG]), Done)
+    foreign = shop.client.place_order([ONE_CAP], key="foreign", buyer="bob")
+    shop.client.confirm(foreign.hold.id, key="by-hand")
+    assert shop.packed() == [] and len(list(shop.client.orders_to_ship())) == 2
+
+
+def test_chargeback_stops_the_units_that_the_buyer_has_passed_on(shop):
+    given = {"hold": shop.buy("ann", mug=1).lines[0].id, "quantity": 1}
+    gift = shop.client.place_order([ONE_MUG], key="dee", buyer="dee", returns=given, confirm=True)
+    selling.book_exchange(shop.shop, "dee", gift.hold, "ann")
+    shop.provider.refund("ann")
+    assert shop.packed() == []
+    returns.take_back(shop.shop, "back", "dee")
+    shop.settle()
+    assert shop.provider.paid_out_cents("dee") == 0
+    shop.provider.pay("ann")
+    shop.settle()
+    shop.settle()
+    assert (shop.net_cents("ann"), shop.provider.paid_out_cents("dee")) == (1200, 1200)
+
+
+def test_exchange_for_more_units_gets_only_the_money_of_the_given_ones(shop):
+    given = {"hold": shop.buy("ann", mug=2).lines[0].id, "quantity": 1}
+    lines = [{"item": "mug", "quantity": 5}]
+    gift = shop.client.place_order(lines, key="dee", buyer="dee", returns=given, confirm=True)
+    selling.book_exchange(shop.shop, "dee", gift.hold, "ann")
+    assert (shop.packed(), shop.notes()) == ([("mug", 1)], [("unpaid", "dee")])
+
+
+def test_job_does_not_ask_about_purchases_that_have_ended(shop):
+    def calls_of_the_job():
+        shop.settle()
+        with patch.object(shop.shop, "provider", Mock(wraps=shop.provider)) as provider:
+            shop.settle()
+        return len(provider.mock_calls)
+
+    idle = calls_of_the_job()
+    for number in range(5):
+        assert isinstance(shop.begin(f"fan-{number}", mug=10), NotSold)
+    shop.begin("bob", mug=1)
+    shop.provider.decline("bob")
+    assert calls_of_the_job() == idle
+
+
+def test_money_for_a_sold_out_purchase_goes_back_without_a_callback(killed_at_each_step):
+    def prepare(shop):
+        assert isinstance(shop.begin("ann", mug=10), NotSold)
+        shop.settle()
+        # A bank transfer names the key, although the shop has never asked for it.
+        shop.provider.charge("ann", 12_000)
+        shop.provider.pay("ann")
+
+    for each in killed_at_each_step(prepare, jobs.settle):
+        assert each.payments() == {"ann": "cancelled"}
+
+
+def test_shop_refuses_to_start_on_a_cluster_that_cannot_pack(binary, tmp_path):
+    with dev_node(binary) as url, pytest.raises(RuntimeError, match="(?s)--shop.*regroup"):
+        Rig(lambda: Client(url), tmp_path / "shop")
+    assert not (tmp_path / "shop/shop.db").exists()
+
+
+def test_shop_works_on_one_shard_without_the_flag(binary, tmp_path):
+    with dev_node(binary, "--shards=1") as url:
+        rig = Rig(lambda: Client(url), tmp_path / "shop")
+        rig.shop.client.put_item("mug", {"total": 2})
+        prices.set_price(rig.shop, "mug", 1200)
+        selling.begin(rig.shop, "ann", {"buyer": "ann", "lines": [ONE_MUG]})
+        rig.pay("ann")
+        add(rig, "more", ONE_MUG)
+        jobs.pack(rig.shop)
+        assert [len(parcel.contents) for parcel in packing.parcels(rig.shop)] == [2]
+        rig.close()
