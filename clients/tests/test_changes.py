@@ -15,7 +15,7 @@ from test_orders import Fatal, X, Y, leader_of, two_items
 from test_seats import verdicts
 from test_stock import each_language
 from test_verdicts import open_webshop
-from webshop import jobs, packing
+from webshop import changes, jobs, packing, prices, selling
 
 ONE_X = X | {"quantity": 1}
 WRONG_CHANGES = [
@@ -34,6 +34,14 @@ WRONG_CHANGES = [
 def buy(client, *lines, key="o"):
     purchase = {"buyer": "ann", "lines": list(lines)}
     return client.checkout(purchase, key=key, charge=lambda *_: True, refund=pytest.fail)
+
+
+def buy_in(webshop, line):
+    """The webshop packs only the orders that its provider has the money for."""
+    prices.set_price(webshop, line["item"], 100)
+    selling.begin(webshop, "o", {"buyer": "ann", "lines": [line]})
+    webshop.provider.pay("o")
+    return jobs.on_payment(webshop, "o").hold
 
 
 @each_language
@@ -168,18 +176,21 @@ def test_packing_job_of_the_manual_sends_each_sold_unit_once(shop_node, tmp_path
     """With a spread item, `order-changed` can come although the rest has shipped."""
     client = Shop(shop_node, 4).client
     webshop = open_webshop(client, tmp_path)
-    buy(client, X | {"quantity": 3})
+    buy_in(webshop, X | {"quantity": 3})
 
     def disturbed(order):
         del client.ship
         for key, mishap in zip("abc", mishaps.split(), strict=False):
             if mishap == "crash":
                 raise SystemExit
-            change = {"lines": [X]} if mishap == "add" else {"returns": [ONE_X]}
             if mishap == "ship":
                 client.ship(order.id)
+            elif mishap == "add":
+                changes.begin(webshop, key, "o", added=[X])
+                webshop.provider.pay(key)
+                jobs.on_payment(webshop, key)
             else:
-                client.change(order.id, key=key, **change)
+                client.change(order.id, key=key, returns=[ONE_X])
         return client.ship(order)
 
     client.ship = disturbed
@@ -195,14 +206,14 @@ def test_packing_job_of_the_manual_skips_a_returned_part_that_never_ships(shop_n
     client.put_item("code", {"total": 4, "ships": False})
     client.put_item("set", {"total": 4, "includes": [{"item": "code", "quantity": 1}]})
     webshop = open_webshop(client, tmp_path)
-    order = buy(client, {"item": "set", "quantity": 2}).hold
+    order = buy_in(webshop, {"item": "set", "quantity": 2})
     webshop.db.run("INSERT INTO packing VALUES (?, '{}')", order.id)
     client.ship(order.id)
     returns = [{"item": "set", "quantity": 1, "after_shipment": True}]
     assert isinstance(client.change(order.id, key="c", returns=returns), Done)
     jobs.pack(webshop)
     [parcel] = packing.parcels(webshop)
-    assert parcel.contents == [packing.ParcelLine("set", 2, is_included=False)]
+    assert parcel.contents == [packing.ParcelLine("set", 1, is_included=False)]
 
 
 @each_implementation
