@@ -31,5 +31,6 @@ mod shop_files;
 mod shop_numbers;
 mod stalled_log;
 mod stock;
+mod stray_quotes;
 mod verbs;
 mod with_ledger;

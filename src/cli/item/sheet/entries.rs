@@ -106,8 +106,9 @@ pub(super) fn read_entries<T: QuantityRow>(
         apostrophe: None,
         empty_part: None,
     };
-    let mut rows =
-        read_rows(header, |row, errors| Some(complete(reader.read(row, errors)?, row, errors)))?;
+    let mut rows = read_rows(header, notes, |row, errors| {
+        Some(complete(reader.read(row, errors)?, row, errors))
+    })?;
     // A wrong column must not pass for a successful import.
     if let ([], [SkippedRow { number, reason, .. }, ..]) = (&rows[..], &reader.skipped[..]) {
         let message = format!(

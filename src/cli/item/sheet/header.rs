@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX: usize = 64 << 10;
 pub(super) struct SheetHeader<'a> {
     text: &'a str,
     pub(super) record: CsvRecord<'a>,
-    delimiter: u8,
+    pub(super) delimiter: u8,
     /// The position and field of each column that is read. Several columns may make up `item`.
     pub(super) columns: Vec<(usize, &'static str)>,
     /// The value of `--decimal-mark`.

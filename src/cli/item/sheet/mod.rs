@@ -14,6 +14,7 @@ pub(super) mod list;
 pub(super) mod mapping;
 mod money;
 mod quantity;
+mod quotes;
 mod regions;
 mod remarks;
 mod rivals;

@@ -7,6 +7,7 @@ use holdfast_server::http::NameRule;
 
 use super::cells::{self, excerpt};
 use super::header::SheetHeader;
+use super::quotes::StrayQuotes;
 use super::{CsvRecord, ERRORS_MAX, ROWS_MAX, Sheet, SheetError, is_named, read_sheet};
 use crate::CliError;
 use crate::output::Console;
@@ -39,7 +40,9 @@ pub(crate) fn read_table<T>(
 ) -> Result<Sheet<T>, CliError> {
     read_sheet(file, format.effect_of_errors, console, |text, notes| {
         let header = format.header(text, notes)?;
-        let rows = read_rows(&header, |row, errors| convert(row).map_err(|e| errors.push(e)).ok())?;
+        let rows = read_rows(&header, notes, |row, errors| {
+            convert(row).map_err(|error| errors.push(error)).ok()
+        })?;
         Ok((rows, Vec::new()))
     })
 }
@@ -51,17 +54,20 @@ pub(crate) fn read_table<T>(
 /// Every mistake in the order of the rows, up to [`ERRORS_MAX`].
 pub(super) fn read_rows<T>(
     header: &SheetHeader<'_>,
+    notes: &mut Vec<String>,
     mut convert: impl FnMut(&TableRow<'_>, &mut Vec<SheetError>) -> Option<T>,
 ) -> Result<Vec<T>, Vec<SheetError>> {
     let mut rows = Vec::new();
     let mut errors = Vec::new();
+    let mut quotes = StrayQuotes::new(header);
+    quotes.check(&header.record)?;
     for (above, record) in header.rows().enumerate() {
         if above == ROWS_MAX {
             let message = format!("a file may have {ROWS_MAX} rows at most: split it");
             errors.push(SheetError::new(Some(record.number), message));
             break;
         }
-        match header.check_shape(&record) {
+        match header.check_shape(&record).and_then(|()| quotes.check(&record)) {
             Ok(()) => rows.extend(convert(&TableRow { header, record }, &mut errors)),
             Err(error) => errors.push(error),
         }
@@ -69,6 +75,7 @@ pub(super) fn read_rows<T>(
             break;
         }
     }
+    notes.extend(quotes.note());
     if errors.is_empty() { Ok(rows) } else { Err(errors) }
 }
 
