@@ -29,6 +29,8 @@ mod scripted;
 mod shop_advice;
 mod shop_files;
 mod shop_numbers;
+mod shop_parents;
+mod shop_statuses;
 mod stalled_log;
 mod stock;
 mod stray_quotes;

@@ -9,15 +9,20 @@ use holdfast_client::api::UNITS_MAX;
 use holdfast_server::http::NameRule;
 
 use super::cells::{self, excerpt};
+use super::columns::STOCK_COLUMNS;
+use super::conditions;
 use super::decimals::DecimalMark;
+use super::families::Families;
 use super::header::SheetHeader;
 use super::mapping::{MappingArgs, RepeatedNames};
+use super::parents::{self, CountedRow};
 use super::quantity::{PREFERRED, QuantityColumns, QuantityGap, SUBTRACTED};
 use super::remarks::{Remark, Remarks};
 use super::shops::InventoryStates;
 use super::signs::{OffSale, Placeholders};
+use super::statuses::StatusColumns;
 use super::table::{TableRow, read_rows};
-use super::{ParsedRows, SheetError, SheetKind, SkippedRow, delivery, letters};
+use super::{CsvRecord, ParsedRows, SheetError, SheetKind, SkippedRow, delivery, letters};
 use crate::item::barcodes::is_like_barcode;
 use crate::output::format::counted;
 
@@ -54,6 +59,15 @@ struct FirstRow {
     others: Vec<String>,
 }
 
+/// A row of a product that the shop does not sell. Its note depends on later rows.
+struct OffSaleRow {
+    number: usize,
+    item: String,
+    units: i64,
+    /// Whether a flag gives it 0 units.
+    is_zero: bool,
+}
+
 struct EntryReader<'a> {
     header: &'a SheetHeader<'a>,
     options: &'a MappingArgs,
@@ -62,8 +76,13 @@ struct EntryReader<'a> {
     columns: Option<QuantityColumns>,
     placeholders: Placeholders,
     off_sale: OffSale,
-    /// The number, name and units of each row that is off sale. Its note depends on later rows.
-    off_sale_rows: Vec<(usize, String, i64)>,
+    off_sale_rows: Vec<OffSaleRow>,
+    /// Whether the status of a known shop has marked one of those rows.
+    has_known_status: bool,
+    families: Families<'a>,
+    statuses: StatusColumns,
+    /// The rows that are for sale, in their order.
+    counted_rows: Vec<CountedRow>,
     states: Option<InventoryStates>,
     seen: HashMap<RowKey, FirstRow>,
     has_repeats: bool,
@@ -89,6 +108,14 @@ pub(super) fn read_entries<T: QuantityRow>(
     // A supplier's columns say nothing about the products that the shop sells.
     let of_shop = columns.as_ref().filter(|_| kind != SheetKind::Delivery);
     let quantity = of_shop.map_or("", |columns| header.record.cell(columns.base));
+    let mut families = Families::default();
+    let mut statuses = StatusColumns::default();
+    if of_shop.is_some() {
+        let read = Vec::from_iter(header.columns.iter().map(|(at, _)| *at));
+        families = Families::of(header, &header.name_parts());
+        statuses = StatusColumns::of(header, &read, quantity);
+    }
+    let may_have_parents = of_shop.is_some() && !is_own_export(header);
     let mut reader = EntryReader {
         header,
         options,
@@ -97,6 +124,10 @@ pub(super) fn read_entries<T: QuantityRow>(
         placeholders: Placeholders::of(&header.record, quantity),
         off_sale: OffSale::of(header, quantity),
         off_sale_rows: Vec::new(),
+        has_known_status: false,
+        families,
+        statuses,
+        counted_rows: Vec::new(),
         states: InventoryStates::of(&header.record),
         seen: HashMap::new(),
         has_repeats: false,
@@ -126,13 +157,18 @@ pub(super) fn read_entries<T: QuantityRow>(
         rows[*index].set_quantity(if is_debt { 0 } else { units });
     }
     reader.remark_on_off_sale();
+    if may_have_parents {
+        reader.remark_on_parents();
+    }
     notes.extend(rows.is_empty().then(|| "the file has no rows below its header".to_owned()));
-    notes.extend(reader.notes_on_idle_flags());
-    notes.extend([reader.apostrophe, reader.empty_part].into_iter().flatten());
-    notes.extend(header.notes_on_thousands());
-    notes.extend(reader.columns.iter().flat_map(|columns| columns.notes_on_unread(header)));
-    notes.extend(reader.remarks.into_notes());
-    Ok((rows, reader.skipped))
+    let skipped = reader.finish(notes);
+    Ok((rows, skipped))
+}
+
+/// Returns whether `item export` wrote the file. Each of its items has its own units.
+fn is_own_export(header: &SheetHeader<'_>) -> bool {
+    let has = |name: &&str| header.record.position(name).is_some();
+    has(&"item") && (STOCK_COLUMNS.iter().all(has) || ["shipped", "revision"].iter().all(has))
 }
 
 impl EntryReader<'_> {
@@ -215,20 +251,50 @@ impl EntryReader<'_> {
         if self.states.as_ref().is_some_and(|it| it.disagree(self.header, &row.record)) {
             self.remarks.add(Remark::Unbalanced, row.number(), item, units);
         }
-        if self.off_sale.has(&row.record) {
-            self.off_sale_rows.push((row.number(), item.to_owned(), units));
-            return if self.options.off_sale_as_zero { units.min(0) } else { units };
+        let number = row.number();
+        let has_known_status = self.off_sale.has(&row.record);
+        let meets_condition = self.meets_condition(&row.record);
+        if has_known_status || meets_condition {
+            let is_zero = meets_condition || self.options.off_sale_as_zero;
+            self.has_known_status |= has_known_status;
+            self.off_sale_rows.push(OffSaleRow { number, item: item.to_owned(), units, is_zero });
+            return if is_zero { units.min(0) } else { units };
         }
         if units > 0 && self.off_sale.is_unpublished(&row.record) {
-            self.remarks.add(Remark::Unpublished, row.number(), item, units);
+            self.remarks.add(Remark::Unpublished, number, item, units);
+        } else if units > 0 {
+            self.statuses.record(&row.record, &self.families);
         }
+        self.counted_rows.push(CountedRow { number, item: item.to_owned(), units });
         units
     }
 
+    fn meets_condition(&self, row: &CsvRecord<'_>) -> bool {
+        conditions::is_met(self.header, &self.families, row)
+    }
+
+    fn remark_on_parents(&mut self) {
+        for parent in parents::find(self.header, &self.families, &self.counted_rows) {
+            self.remarks.add(Remark::Parent, parent.number, &parent.item, parent.units);
+        }
+    }
+
+    /// Adds the notes on the whole file, and returns the skipped rows.
+    fn finish(self, notes: &mut Vec<String>) -> Vec<SkippedRow> {
+        let header = self.header;
+        notes.extend(self.notes_on_idle_flags());
+        notes.extend(conditions::notes_on_idle(header, self.columns.is_some()));
+        notes.extend([self.apostrophe, self.empty_part].into_iter().flatten());
+        notes.extend(header.notes_on_thousands());
+        notes.extend(self.columns.iter().flat_map(|columns| columns.notes_on_unread(header)));
+        notes.extend(self.remarks.into_notes());
+        notes.extend(self.statuses.notes(header));
+        self.skipped
+    }
+
     fn remark_on_off_sale(&mut self) {
-        let is_zero = self.options.off_sale_as_zero;
-        let remark = if is_zero { Remark::OffSaleAsZero } else { Remark::OffSale };
-        for (number, item, units) in &self.off_sale_rows {
+        for OffSaleRow { number, item, units, is_zero } in &self.off_sale_rows {
+            let remark = if *is_zero { Remark::OffSaleAsZero } else { Remark::OffSale };
             let key = RowKey { item: item.clone(), destination: Vec::new() };
             if self.seen.get(&key).is_some_and(|first| first.is_on_sale) {
                 self.remarks.add(Remark::OffSaleLeftOut, *number, item, *units);
@@ -242,12 +308,12 @@ impl EntryReader<'_> {
     fn notes_on_idle_flags(&self) -> Vec<String> {
         let EntryReader { header, options, remarks, .. } = self;
         let mut idle = Vec::new();
-        if options.off_sale_as_zero && self.off_sale_rows.is_empty() {
+        if options.off_sale_as_zero && !self.has_known_status {
             let why = match self.off_sale.is_known() {
                 true => "no row is marked as off sale",
                 false => {
                     "the file has no status column of a known shop, so drafts and disabled \
-                     products keep their units. Set their quantity to 0 in the file"
+                     products keep their units. Name their status with --zero-if HEADER=VALUE"
                 }
             };
             idle.push(("off-sale-as-zero", why));
@@ -333,7 +399,7 @@ impl EntryReader<'_> {
         let destination =
             if self.kind == SheetKind::Delivery { others.clone() } else { Vec::new() };
         let key = RowKey { item: item.to_owned(), destination };
-        let is_on_sale = !self.off_sale.has(&row.record);
+        let is_on_sale = !self.off_sale.has(&row.record) && !self.meets_condition(&row.record);
         let Some(first) = self.seen.get_mut(&key) else {
             self.seen.insert(key, FirstRow { number, index, units, is_on_sale, others });
             return Ok(true);

@@ -19,6 +19,8 @@ pub(super) struct SheetHeader<'a> {
     pub(super) delimiter: u8,
     /// The position and field of each column that is read. Several columns may make up `item`.
     pub(super) columns: Vec<(usize, &'static str)>,
+    /// The position of each column that `--zero-if` tests, with the value that it looks for.
+    pub(super) conditions: Vec<(usize, String)>,
     /// The value of `--decimal-mark`.
     pub(super) decimal_mark: Option<DecimalMark>,
     /// Examined when the first ambiguous number is met.
@@ -34,9 +36,15 @@ impl<'a> SheetHeader<'a> {
         let candidates = delimiters(first_line(text)).filter_map(|delimiter| {
             let mut first = records(text, delimiter).take(HEADER_ROW_MAX);
             let record = first.find(|it| it.source.len() <= HEADER_BYTES_MAX && is_header(it))?;
-            let columns = Vec::new();
-            let spellings = OnceCell::new();
-            Some(SheetHeader { text, record, delimiter, columns, decimal_mark: None, spellings })
+            Some(SheetHeader {
+                text,
+                record,
+                delimiter,
+                columns: Vec::new(),
+                conditions: Vec::new(),
+                decimal_mark: None,
+                spellings: OnceCell::new(),
+            })
         });
         candidates.min_by_key(|it| (it.record.number, Reverse(it.record.cells.len())))
     }
@@ -71,8 +79,20 @@ impl<'a> SheetHeader<'a> {
     /// Returns the position and name of each column that has a name and is not read.
     pub(super) fn unread(&self) -> impl Iterator<Item = (usize, &str)> {
         self.record.cells.iter().enumerate().filter(|(at, cell)| {
-            !cell.trim().is_empty() && self.columns.iter().all(|(read, _)| read != at)
+            !cell.trim().is_empty()
+                && self.columns.iter().all(|(read, _)| read != at)
+                && !self.is_tested(*at)
         })
+    }
+
+    /// Returns whether `--zero-if` names a column.
+    pub(super) fn is_tested(&self, at: usize) -> bool {
+        self.conditions.iter().any(|(tested, _)| *tested == at)
+    }
+
+    /// Returns the positions of the columns that are joined into a name.
+    pub(super) fn name_parts(&self) -> Vec<usize> {
+        self.columns.iter().filter(|(_, field)| *field == "item").map(|(at, _)| *at).collect()
     }
 
     /// Returns the records below the header. Files that were joined repeat their header, but in a

@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 
 use super::cells::excerpt;
 use super::columns::{DETAIL_COLUMNS, STOCK_COLUMNS};
+use super::conditions;
 use super::decimals::DecimalMark;
 use super::header::SheetHeader;
 use super::quantity::{PREFERRED, SUBTRACTED, SUBTRACTED_MAX};
@@ -35,10 +36,14 @@ pub(crate) struct MappingArgs {
     /// Read a negative total as 0. A count keeps a negative quantity.
     #[arg(long)]
     pub(super) negative_as_zero: bool,
-    /// Read the quantity as 0 where a shop's export marks the product as a draft, archived,
-    /// disabled or out of stock.
+    /// Read the quantity as 0 where an export of Shopify, WooCommerce, Square or Magento marks the
+    /// product as a draft, archived, disabled or out of stock.
     #[arg(long)]
     pub(super) off_sale_as_zero: bool,
+    /// Read the quantity as 0 in the rows that have VALUE under HEADER, and in their variants, as
+    /// in Online=no. Repeat it for each value.
+    #[arg(long, value_name = "HEADER=VALUE", allow_hyphen_values = true)]
+    pub(super) zero_if: Vec<String>,
     /// Make one item of the rows that have the same name. A negative total is then read as 0.
     #[arg(long, value_enum, value_name = "QUANTITY")]
     pub(super) repeated: Option<RepeatedNames>,
@@ -103,6 +108,8 @@ pub(super) struct ColumnMap {
     flags: Vec<ColumnFlag>,
     /// The columns that replace or lower the quantity.
     corrections: Vec<ColumnFlag>,
+    /// The values of `--zero-if`.
+    conditions: Vec<String>,
     decimal_mark: Option<DecimalMark>,
 }
 
@@ -164,7 +171,8 @@ impl MappingArgs {
             .chain(self.subtract.iter().map(|header| (SUBTRACTED, header)))
             .map(|(field, header)| ColumnFlag { field, header: header.trim().to_owned() })
             .collect();
-        Ok(ColumnMap { kind, flags, corrections, decimal_mark: self.decimal_mark })
+        let conditions = self.zero_if.clone();
+        Ok(ColumnMap { kind, flags, corrections, conditions, decimal_mark: self.decimal_mark })
     }
 }
 
@@ -191,6 +199,7 @@ impl ColumnMap {
         let mut header = found.ok_or_else(|| self.explain(text))?;
         header.check_shape(&header.record)?;
         header.decimal_mark = self.decimal_mark;
+        conditions::bind(&mut header, &self.conditions)?;
         if self.flags.is_empty() {
             header.bind_by_name(&fields)?;
             self.bind_corrections(&mut header)?;

@@ -3,16 +3,19 @@
 
 pub(crate) mod cells;
 pub(super) mod columns;
+mod conditions;
 pub(super) mod count;
 mod decimals;
 pub(super) mod delivery;
 pub(super) mod encoding;
 mod entries;
+mod families;
 pub(crate) mod guard;
 mod header;
 pub(super) mod list;
 pub(super) mod mapping;
 mod money;
+mod parents;
 mod quantity;
 mod quotes;
 mod regions;
@@ -20,7 +23,9 @@ mod remarks;
 mod rivals;
 mod shops;
 mod signs;
+mod statuses;
 pub(crate) mod table;
+mod words;
 
 use std::fmt;
 use std::path::Path;

@@ -16,6 +16,7 @@ pub(super) enum Remark {
     OffSaleAsZero,
     Unpublished,
     OffSale,
+    Parent,
     Unbalanced,
     Barcode,
 }
@@ -61,6 +62,11 @@ impl Remarks {
                     "a product that the online store does not show goes on sale",
                     ". If no other channel sells it, set its status to draft and add \
                      --off-sale-as-zero",
+                ),
+                Remark::Parent => (
+                    "a product seems to count beside its variants",
+                    ". If their rows have the same units, those go on sale twice: delete the \
+                     product's row, or set its quantity to 0",
                 ),
                 Remark::Unbalanced => (
                     "the available, committed and unavailable units do not add up to those on hand",

@@ -12,6 +12,7 @@ use super::delivery::is_usual_header;
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::quantity::{QuantityColumns, names_withheld_units};
+use super::words::has_word;
 use super::{CsvRecord, SheetError, SheetKind, money, shell_word};
 
 /// The most columns whose rows are examined.
@@ -41,7 +42,7 @@ const OTHER_FIGURES: &str = "price cost value weight kg date at on by no nr numb
 const ORDERED: &str = "ordered order bestell*";
 const CODES: &str = "sku your-code your-item your-part your-art* our-code our-item our-part \
     customer-item customer-part part-no part-number ihre-art* kundenart*";
-const PLACES: &str =
+pub(super) const PLACES: &str =
     "location warehouse store branch ship-to deliver-to lager lagerort filiale standort";
 const CONDITIONS: &str = "status condition zustand état";
 const VARIANTS: &str = "size colour color variant* größe grösse farbe taille couleur";
@@ -225,17 +226,4 @@ fn kind_of_name(name: &str, is_delivery: bool) -> Option<RivalKind> {
     let joined = joined.into_iter().filter(|_| is_delivery);
     let mut kinds = [(CODES, RivalKind::Code)].into_iter().chain(joined);
     kinds.find(|(words, _)| has_word(name, words)).map(|(_, kind)| kind)
-}
-
-fn has_word(text: &str, list: &str) -> bool {
-    // A capital after a small letter begins a word, as in `QtyDamaged`.
-    let mut spaced = String::new();
-    for c in text.chars() {
-        let begins_word = c.is_uppercase() && spaced.ends_with(char::is_lowercase);
-        spaced.extend(begins_word.then_some(' ').into_iter().chain([c]));
-    }
-    let text = spaced.to_lowercase();
-    let words = text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
-    let text = format!("-{}-", Vec::from_iter(words).join("-"));
-    list.split(' ').any(|word| text.contains(format!("-{word}-").trim_end_matches("*-")))
 }

@@ -6,12 +6,14 @@
 use std::collections::HashSet;
 
 use super::decimals::DecimalMark;
+use super::families::Families;
 use super::header::SheetHeader;
 use super::quantity::{
     AVAILABLE_NAMES, CURRENT_PREFIX, QuantityColumns, SAMPLE_ROWS_MAX, typed_column,
 };
 use super::remarks::NAMED_ROWS_MAX;
 use super::signs::{OffSale, Placeholders};
+use super::statuses::StatusColumns;
 use super::{CsvRecord, SheetKind, is_named, money, shell_word};
 use crate::output::format::{counted, listed};
 
@@ -182,6 +184,10 @@ impl ShopLayout {
             return text + ": name the column of names with --column item=HEADER";
         }
         text += self.stock.caveat(header, kind);
+        if self.location.is_some() || matches!(self.stock, StockColumns::After(_)) {
+            text += ". It does not show which products are drafts or disabled, so export only the \
+                     products that the shop sells";
+        }
         let has_locations = quantities.len() > 1;
         if has_locations {
             text += ". Import it once for each location";
@@ -342,6 +348,7 @@ struct ShopAdvice<'a> {
     kind: SheetKind,
     /// The columns that are joined into a name.
     parts: Vec<usize>,
+    families: Families<'a>,
     lines: String,
     has_repeats: bool,
     has_doubts: bool,
@@ -361,6 +368,7 @@ impl<'a> ShopAdvice<'a> {
         ShopAdvice {
             header,
             kind,
+            families: Families::of(header, &parts),
             parts,
             lines,
             has_repeats: false,
@@ -376,6 +384,7 @@ impl<'a> ShopAdvice<'a> {
         let quantity = record.cell(columns.base);
         let placeholders = Placeholders::of(record, quantity);
         let off_sale = OffSale::of(header, quantity);
+        let mut statuses = StatusColumns::of(header, &self.parts, quantity);
         let mut names = HashSet::new();
         let mut has_negative = false;
         let mut has_off_sale = false;
@@ -391,6 +400,9 @@ impl<'a> ShopAdvice<'a> {
             }
             has_negative |= units.as_ref().is_ok_and(|units| *units < 0);
             has_off_sale |= units != Ok(0) && off_sale.has(&row);
+            if units != Ok(0) && !off_sale.has(&row) && !off_sale.is_unpublished(&row) {
+                statuses.record(&row, &self.families);
+            }
             let name = self.parts.iter().map(|at| row.cell(*at).trim_start_matches('\''));
             let name = name.collect::<Vec<_>>().join("/");
             has_repeats |= !row.cell(self.parts[0]).is_empty() && !names.insert(name);
@@ -402,9 +414,11 @@ impl<'a> ShopAdvice<'a> {
             self.lines += &format!(" --column item={}", shell_word(record.cell(*at)));
         }
         self.lines += &format!(" {}", columns.flags(header, self.kind.quantity()));
+        let conditions = statuses.certain_flags(header);
         let flags = [
             (has_negative && self.kind == SheetKind::List, " --negative-as-zero"),
             (has_off_sale, " --off-sale-as-zero"),
+            (true, &conditions),
             (has_repeats, " --repeated lowest"),
             (true, rest),
         ];
