@@ -1,5 +1,5 @@
 /**
- * A client for Holdfast in one file. Needs only `fetch`, as in Node.js 20.
+ * A client for Holdfast in one file. Needs only `fetch`, as in Node.js 20 or Cloudflare Workers.
  *
  * A shop needs five calls of `Client`: `placeOrder`, `checkout`, `ship`, `change` and
  * `returnUnits`. `checkout` places an order, takes its payment and sells it.
@@ -605,7 +605,10 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** Bounds one attempt. Defaults to 2,000. */
   attemptTimeoutMs?: number;
-  /** Bounds the requests in flight, apart from waits for events. Defaults to 128. */
+  /**
+   * Bounds the requests in flight, apart from waits for events. Defaults to 128.
+   * It has no effect in Cloudflare Workers, where no call waits for another.
+   */
   inFlightMax?: number;
 }
 
@@ -644,6 +647,17 @@ export class HoldfastError extends Error {
   }
 }
 
+/**
+ * Whether this is workerd, the runtime of Cloudflare Workers. Each timer, connection and promise
+ * there belongs to one incoming request. workerd drops them when that request ends, without running
+ * a `finally`, and cancels a request that waits only for the work of another.
+ *
+ * Requests there may therefore share what the client knows, such as the current node, but no work:
+ * no slot, no batch and no task in the background.
+ */
+const IS_WORKERD =
+  (globalThis as { navigator?: { userAgent?: string } }).navigator?.userAgent ===
+  "Cloudflare-Workers";
 const BATCH_MAX = 500;
 /** A larger operation travels alone, so that it cannot push a batch over a node's body limit. */
 const BATCHED_CHARS_MAX = 2_000;
@@ -1489,8 +1503,12 @@ function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => schedule(resolve, ms, signal));
 }
 
-/** Runs `task` after the requests that have already arrived, without a timer where possible. */
+/**
+ * Runs `task` after the requests that have already arrived, without a timer where possible.
+ * In workerd it runs before any other request does.
+ */
 function soon(task: () => void): void {
+  if (IS_WORKERD) return queueMicrotask(task);
   const { setImmediate } = globalThis as { setImmediate?: (task: () => void) => unknown };
   (setImmediate ?? queueMicrotask)(task);
 }
@@ -1512,7 +1530,10 @@ class WaitingLine<T> {
 /** The part of a turn that decides its place in a line. */
 type Rank = Pick<Turn, "sendBy" | "isUrgent">;
 
-/** A bound on the requests in flight. Further ones wait in order, the urgent ones first. */
+/**
+ * A bound on the requests in flight. Further ones wait in order, the urgent ones first.
+ * In workerd there is no bound, because a request that ends early would keep its slots for ever.
+ */
 class Slots {
   readonly count: number;
   #free: number;
@@ -1530,6 +1551,7 @@ class Slots {
 
   /** Resolves to whether a slot was taken before `sendBy`, and before `signal` aborted. */
   take({ sendBy, isUrgent }: Rank, signal?: AbortSignal): boolean | Promise<boolean> {
+    if (IS_WORKERD) return true;
     if (this.#free > 0) {
       this.#free--;
       return true;
@@ -1553,6 +1575,7 @@ class Slots {
   }
 
   release(): void {
+    if (IS_WORKERD) return;
     for (let offer; (offer = this.#urgent.shift() ?? this.#others.shift()); ) {
       if (offer()) return;
     }
@@ -1683,6 +1706,8 @@ class NodeLink {
     const now = performance.now();
     if (this.answeredAt > sentAt || now < Math.min(sentAt + TIMEOUT_MS_MIN, until)) return;
     this.timedOutAt = now;
+    // These probes would count against the limits of one request, for the connections of others.
+    if (IS_WORKERD) return;
     while (this.reuse()) void this.#answersProbe(now + TIMEOUT_MS_MIN);
   }
 
@@ -2576,7 +2601,9 @@ export class Client {
     if (isAlone) return this.#send(call, turn);
     return new Promise((resolve) => {
       const queued = { operation, call, turn, subject: subjectOf(call), resolve };
-      if (this.#queue.push(queued) === 1) soon(() => this.#sendQueue());
+      const isFirst = this.#queue.push(queued) === 1;
+      // workerd may have aborted the request of the first attempt, and dropped its microtask.
+      if (isFirst || IS_WORKERD) soon(() => this.#sendQueue());
     });
   }
 
@@ -2584,6 +2611,11 @@ export class Client {
   #sendQueue(): void {
     const groups = new Map<Subject | undefined, Queued[]>();
     for (const queued of this.#queue) {
+      // The attempt of an aborted request must not be sent late, nor cut its batch's time.
+      if (IS_WORKERD && queued.turn.sendBy <= performance.now()) {
+        queued.resolve(attempt("retry", UNSENT));
+        continue;
+      }
       const apart = this.#stalls.find(queued.subject) ? queued.subject : undefined;
       const group = groups.get(apart) ?? [];
       group.push(queued);
