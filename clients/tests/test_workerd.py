@@ -137,6 +137,7 @@ def test_request_that_hangs_and_is_cancelled_delays_no_other(shop_node, start_wo
             proxy.resume.set()
 
 
+@pytest.mark.parametrize("start_worker", ["current"], indirect=True)
 def test_requests_all_buy_while_a_node_is_silent_or_dead(start_cluster, processes, start_worker):
     urls = start_cluster()
     shop = Shop(urls, 3 * BUYERS)
