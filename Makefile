@@ -165,7 +165,7 @@ test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples webshop, 
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
-test-languages: $(PYTHON_BIN)/pytest ## generate Go and Java clients, and run them and the checkouts without a client; needs Go, a JDK and the libraries that .ci/run names
+test-languages: $(PYTHON_BIN)/pytest ## generate Go, Java and Kotlin clients, and run them and the checkouts without a client; needs Go, a JDK, Kotlin and the libraries that .ci/run names
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(PYTHON_BIN)/pytest --quiet tests/plain_http
 

@@ -36,10 +36,11 @@ def generator_archive() -> str:
     return str(files("openapi_generator_cli") / "openapi-generator.jar")
 
 
-def taught_options(language: str) -> list[str]:
-    """Returns the options of the guide's command, apart from its input and output."""
-    [line] = re.findall(rf"(?m)^openapi-generator-cli generate (.*-g {language} .*)$", GUIDE)
-    return shlex.split(re.sub(r"-[io] \S+", "", line))
+def taught_options(language: str, document: str = "openapi.json") -> list[str]:
+    """Returns the options of the guide's command for a document, apart from its two paths."""
+    command = f"openapi-generator-cli generate -i {re.escape(document)}"
+    [line] = re.findall(rf"(?m)^{command} (-g {language} .*)$", GUIDE)
+    return shlex.split(re.sub(r"-o \S+", "", line))
 
 
 def generate(document: Path, output: Path, options: list[str]) -> None:
