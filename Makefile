@@ -145,7 +145,8 @@ typescript: $(NODE_TOOLS) ## build the TypeScript client and its checkout
 	$(TSC) --project clients/typescript
 	$(TSC) --project .ci/tsconfig.json
 
-scripts: $(PYTHON_BIN)/pytest typescript ## lint and type-check Python, TypeScript and JavaScript
+scripts: $(PYTHON_BIN)/pytest typescript ## lint and type-check Python, TypeScript and JavaScript, and check the copies of the version
+	packaging/versions.py --check
 	$(PYTHON_BIN)/ruff format --config .ci/ruff.toml --check
 	$(PYTHON_BIN)/ruff check --config .ci/ruff.toml
 	$(PYTHON_BIN)/mypy --config-file .ci/mypy.ini
@@ -252,11 +253,14 @@ test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## instal
 	$(VENDURE_TEST) tests/all.js
 
 ##@ Generated files
-.PHONY: generated api-examples
+.PHONY: generated versions api-examples
 
-generated: ## regenerate: config, docs/openapi.json
+generated: versions ## regenerate: config, docs/openapi.json, the copies of the version
 	REGENERATE=1 $(CARGO) test --package holdfast --test node shipped_file
 	REGENERATE=1 $(CARGO) test --package holdfast --test http checked_in
+
+versions: ## copy the version of Cargo.toml into the clients' packages and the Kubernetes examples
+	packaging/versions.py --write
 
 api-examples: ## record the examples of the API reference from temporary nodes
 	$(CARGO) build --bin holdfast
@@ -278,8 +282,9 @@ pin-api: released-source ## add the release's items to the program of `make api`
 
 RELEASED_TEST = $(LIMITED_TEST) --workspace --features holdfast/drills --test cluster -- --ignored released::
 
-# The release shares the compiled dependencies. Its own packages have today's names and versions, so
-# only another profile keeps their files apart; its programs go to a directory of their own.
+# The release shares the compiled dependencies. Its own packages have today's names, and today's
+# version until that is raised, so another profile keeps their files apart. Its programs go to a
+# directory of their own.
 target/released/holdfast: | released-source
 	SOURCE_COMMIT=$(RELEASED) $(CARGO) build --locked --manifest-path target/released/source/Cargo.toml \
 		--workspace --bin holdfast --example client_driver --target-dir target/released \
