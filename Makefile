@@ -202,7 +202,8 @@ example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; 
 	$(EXAMPLE_ENV) $(PYTHON_BIN)/python examples/orders/run_orders.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
 ##@ The Vendure plugin
-.PHONY: vendure lint-vendure package-vendure example-vendure test-vendure test-vendure-newest
+.PHONY: vendure lint-vendure package-vendure example-vendure test-vendure test-vendure-newest \
+	test-vendure-install
 
 VENDURE = clients/vendure
 VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=true node
@@ -212,6 +213,9 @@ VENDURE_TEST = $(VENDURE_NODE) --import "$(CURDIR)/.ci/watchdog.mjs" --test-repo
 VENDURE_NEWEST = 3.8.2
 # The last release whose plugin has other tables or rows than today's.
 VENDURE_RELEASED = 437d39d
+# The last release of 0.1.0, whose plugin accepts no later client.
+VENDURE_FIRST = 65bf42d8
+FIRST_TARBALLS = target/vendure-0.1.0/target/vendure
 
 $(VENDURE)/node_modules/.package-lock.json: $(VENDURE)/package-lock.json
 	cd $(VENDURE) && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
@@ -223,7 +227,7 @@ lint-vendure: vendure ## lint and type-check the Vendure plugin
 	cd $(VENDURE) && npm run --silent lint
 
 package-vendure: vendure ## pack the Vendure plugin and its client into target/vendure
-	mkdir -p target/vendure
+	rm -rf target/vendure && mkdir -p target/vendure
 	cd $(VENDURE) && npm run --silent tarballs
 
 example-vendure: vendure ## race 20 buyers for 3 units in Vendure, without and with the plugin; needs PostgreSQL
@@ -251,6 +255,16 @@ test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## instal
 	for part in example released tests; do cp -r "$(CURDIR)/$(VENDURE)/dist/$$part" .; done && \
 	ln -s node_modules/holdfast-vendure/dist/src src && \
 	$(VENDURE_TEST) tests/all.js
+
+$(FIRST_TARBALLS)/holdfast-vendure-0.1.0.tgz: | vendure
+	rm -rf target/vendure-0.1.0 && mkdir -p $(@D)
+	git archive $(VENDURE_FIRST) package.json clients/typescript $(VENDURE) | tar -x -C target/vendure-0.1.0
+	ln -s "$(CURDIR)/$(VENDURE)/node_modules" target/vendure-0.1.0/$(VENDURE)
+	cd target/vendure-0.1.0/$(VENDURE) && npm run --silent tarballs
+
+test-vendure-install: package-vendure $(FIRST_TARBALLS)/holdfast-vendure-0.1.0.tgz ## install the packed plugin and client, also over those of 0.1.0, and sell; needs PostgreSQL
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
+	TARBALLS=target/vendure FIRST_TARBALLS=$(FIRST_TARBALLS) $(VENDURE_TEST) $(VENDURE)/dist/tests/install.js
 
 ##@ Generated files
 .PHONY: generated versions api-examples
