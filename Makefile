@@ -20,7 +20,7 @@ PYTHON_BIN = target/python/bin
 NODE_TOOLS = .ci/node_modules/.package-lock.json
 TSC = .ci/node_modules/.bin/tsc --typeRoots .ci/node_modules/@types
 
-PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/$(if $(filter deb,$@),dist,release)/holdfast)
+PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/$(if $(filter deb release,$@),dist,release)/holdfast)
 EXAMPLE_ENV = PYTHONPATH=clients/python:examples/strategies
 DEBUG_BINARY = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/debug/holdfast)
 
@@ -281,7 +281,15 @@ api-examples: ## record the examples of the API reference from temporary nodes
 	PYTHONPATH=examples/strategies tests/tools/record_examples.py "$(DEBUG_BINARY)"
 
 ##@ Releases
-.PHONY: released-source pin-api released-build test-released released-nodes released-clients audit
+.PHONY: release may-release released-source pin-api released-build test-released released-nodes \
+	released-clients audit
+
+# Refuses before the long build.
+may-release:
+	@packaging/release --check $(if $(BINARY),"$(BINARY)")
+
+release: may-release $(if $(BINARY),,dist) $(PYTHON_BIN)/pytest $(NODE_TOOLS) package-vendure ## build and try all files of a release, in target/packages; needs dpkg-dev and PostgreSQL; BINARY=FILE packs that binary
+	CARGO="$(CARGO)" packaging/release "$(PACKED)"
 
 released-source:
 	@git cat-file -e '$(RELEASED)^{commit}' || \

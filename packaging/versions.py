@@ -18,6 +18,8 @@ COPIES = {
     "pyproject.toml": [r'\nversion = "VERSION"'],
     "package.json": [NPM_PACKAGE],
     "package-lock.json": [NPM_PACKAGE],
+    "clients/python/README.md": [r"holdfast_client-VERSION-py3", r"@vVERSION"],
+    "clients/rust/README.md": [r"holdfast-client-VERSION\.crate", r'tag = "vVERSION"'],
     "clients/typescript/README.md": [r"holdfast-client-VERSION\.tgz"],
     "clients/vendure/package.json": [NPM_PACKAGE],
     "clients/vendure/package-lock.json": [NPM_PACKAGE],

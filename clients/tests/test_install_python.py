@@ -1,6 +1,7 @@
 """Installs the Python client into empty projects, and runs the checkouts of its README there.
 
-The git URL installs the last commit, not the working tree.
+The git URL installs the last commit, not the working tree. The variable PACKAGES names a folder
+whose files replace those that the tests would build.
 """
 
 import os
@@ -11,14 +12,17 @@ import sys
 import tarfile
 import uuid
 import venv
+from pathlib import Path
 
 import pytest
 from test_clients import ROOT, Shop
+from versions import read_version
 
 CLIENT = ROOT / "clients/python"
 README = (CLIENT / "README.md").read_text()
 CHECKOUT, ASYNC_CHECKOUT = re.findall(r"```python\n(.*?)```", README, re.DOTALL)[:2]
 LICENCES = {"LICENSE", "LICENSE-APACHE", "LICENSE-MIT"}
+SDIST = "holdfast_client-*.tar.gz"
 # In strict mode an `ignore` without an error is an error, so a result of `Any` fails.
 MISTAKES = """
 from holdfast import Client
@@ -46,6 +50,8 @@ def run(folder, *command, succeeds=True):
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory):
+    if "PACKAGES" in os.environ:
+        return Path(os.environ["PACKAGES"])
     folder = tmp_path_factory.mktemp("dist")
     options = ["--no-isolation", "--sdist", "--wheel", "--outdir", folder]
     run(ROOT, sys.executable, "-m", "build", *options)
@@ -58,7 +64,7 @@ def test_checkout_sells_in_a_new_project(nodes, built, tmp_path, source):
     python = tmp_path / "venv/bin/python"
     [packages] = tmp_path.glob("venv/lib/*/site-packages")
     install = [sys.executable, "-m", "pip", "--python", python, "install", "--no-compile"]
-    [wheel], [sdist] = built.glob("*.whl"), built.glob("*.tar.gz")
+    [wheel], [sdist] = built.glob("*.whl"), built.glob(SDIST)
     if source == "copy":
         shutil.copy(CLIENT / "holdfast.py", tmp_path)
     else:
@@ -67,6 +73,8 @@ def test_checkout_sells_in_a_new_project(nodes, built, tmp_path, source):
         package, metadata = sorted(packages.iterdir())
         assert {it.name for it in package.iterdir()} == {"__init__.py", "aio.py", "py.typed"}
         assert {it.name for it in (metadata / "licenses").iterdir()} == LICENCES
+        if source != "git":
+            assert metadata.name == f"holdfast_client-{read_version()}.dist-info"
         lacking = run(tmp_path, python, "-c", "import holdfast.aio", succeeds=False)
         assert "holdfast-client[async]" in lacking.splitlines()[-1]
 
@@ -91,11 +99,11 @@ def test_checkout_sells_in_a_new_project(nodes, built, tmp_path, source):
 
 
 def test_sdist_has_only_the_client_and_the_version_of_the_node(built):
-    with tarfile.open(*built.glob("*.tar.gz")) as sdist:
+    with tarfile.open(*built.glob(SDIST)) as sdist:
         folders, names = zip(*(name.split("/", 1) for name in sdist.getnames()), strict=True)
     client = ["README.md", "holdfast.py", "package/holdfast/aio.py", "package/holdfast/py.typed"]
     # Hatchling always adds the .gitignore.
     manifests = {"pyproject.toml", "PKG-INFO", ".gitignore"}
-    assert set(names) == LICENCES | manifests | {f"clients/python/{name}" for name in client}
-    version = folders[0].removeprefix("holdfast_client-")
-    assert f'\nversion = "{version}"\n' in (ROOT / "Cargo.toml").read_text()
+    texts = LICENCES | {"CHANGELOG.md"}
+    assert set(names) == texts | manifests | {f"clients/python/{name}" for name in client}
+    assert set(folders) == {f"holdfast_client-{read_version()}"}

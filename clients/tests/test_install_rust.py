@@ -2,6 +2,7 @@
 
 The git URL installs the last commit, not the working tree. The projects start from the
 repository's lock file and share a build directory, so their dependencies are compiled once.
+The variable PACKAGES names a folder whose crate replaces the one that the test would build.
 """
 
 import os
@@ -9,9 +10,11 @@ import re
 import shutil
 import subprocess
 import uuid
+from pathlib import Path
 
 import pytest
 from test_clients import BUILD, ROOT, Shop
+from versions import read_version
 
 README = (ROOT / "clients/rust/README.md").read_text()
 DEPENDENCIES = re.search(r"```toml\n(.*?)```", README, re.DOTALL)[1]
@@ -30,10 +33,14 @@ def cargo(folder, *arguments):
 
 
 def unpack_package(to):
-    """Builds the package's file, and returns the folder that it unpacks to."""
-    options = ["--no-verify", "--allow-dirty", "--target-dir", to]
-    cargo(ROOT, "package", "--package", "holdfast-client", *options)
-    [file] = to.glob("package/holdfast-client-*.crate")
+    """Builds the package's file unless PACKAGES has it, and returns the unpacked folder."""
+    if "PACKAGES" in os.environ:
+        built = Path(os.environ["PACKAGES"])
+    else:
+        options = ["--no-verify", "--allow-dirty", "--target-dir", to]
+        cargo(ROOT, "package", "--package", "holdfast-client", *options)
+        built = to / "package"
+    [file] = built.glob("holdfast-client-*.crate")
     shutil.unpack_archive(file, to, "gztar")
     folder = to / file.stem
     assert (folder / "LICENSE-MIT").read_text() == (ROOT / "LICENSE-MIT").read_text()
@@ -59,6 +66,8 @@ def test_checkout_sells_in_a_new_project_without_the_server(nodes, tmp_path, sou
     names = {name for name, _ in packages}
     assert "holdfast-client" in names and not names & OF_THE_SERVER
     assert len(packages) <= PACKAGES_MAX
+    if source == "package":
+        assert ("holdfast-client", f"v{read_version()}") in packages
 
     shop = Shop(nodes, 2, item=uuid.uuid4().hex, tenant="default")
     orders = [

@@ -1,6 +1,7 @@
 """Installs the TypeScript client into empty projects, and runs the checkout of its README there.
 
-The git URL installs the last commit, not the working tree.
+The git URL installs the last commit, not the working tree. The variable PACKAGES names a folder
+whose tarball replaces the one that the test would pack.
 """
 
 import json
@@ -9,9 +10,11 @@ import re
 import shutil
 import subprocess
 import uuid
+from pathlib import Path
 
 import pytest
 from test_clients import ROOT, Shop
+from versions import read_version
 
 CLIENT = ROOT / "clients/typescript"
 TOOLS = ROOT / ".ci/node_modules"
@@ -76,7 +79,18 @@ def install(project, source):
     # npm packs the root's README whatever `files` says.
     texts = {"LICENSE", "LICENSE-APACHE", "LICENSE-MIT", "README.md", "package.json"}
     others = {name for name in files if not name.startswith("clients/typescript/dist/")}
-    assert others == texts | {"clients/typescript/README.md"}
+    assert others == texts | {"CHANGELOG.md", "clients/typescript/README.md"}
+
+
+def tarball(folder):
+    """Returns the file in PACKAGES, or packs one into `folder`."""
+    if "PACKAGES" in os.environ:
+        folder = Path(os.environ["PACKAGES"])
+    else:
+        env = os.environ | {"PATH": f"{TOOLS / '.bin'}:{os.environ['PATH']}"}
+        run(ROOT, "npm", "pack", "--pack-destination", folder, env=env)
+    [file] = folder.glob("holdfast-client-*.tgz")
+    return file
 
 
 @pytest.mark.parametrize("source", ["tarball", "git", "copy"])
@@ -86,9 +100,9 @@ def test_checkout_sells_in_a_new_project_of_either_kind(nodes, tmp_path, source)
     run(project, "npm", "init", "--yes")
     (modules / "package.json").write_text('{"type": "module"}')
     if source == "tarball":
-        env = os.environ | {"PATH": f"{TOOLS / '.bin'}:{os.environ['PATH']}"}
-        run(ROOT, "npm", "pack", "--pack-destination", tmp_path, env=env)
-        install(project, *tmp_path.glob("holdfast-client-*.tgz"))
+        install(project, tarball(tmp_path))
+        manifest = project / "node_modules/holdfast-client/package.json"
+        assert json.loads(manifest.read_text())["version"] == read_version()
     elif source == "git":
         install(project, f"git+file://{ROOT}")
 
@@ -115,8 +129,3 @@ def test_checkout_sells_in_a_new_project_of_either_kind(nodes, tmp_path, source)
     if source != "copy":
         run(project, "node", "imported.mjs", urls)
         run(project, "node", "events.mjs", urls, shop.item, timeout=60)
-
-
-def test_package_has_the_version_of_the_node():
-    version = json.loads((ROOT / "package.json").read_text())["version"]
-    assert f'\nversion = "{version}"\n' in (ROOT / "Cargo.toml").read_text()
