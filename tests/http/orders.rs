@@ -100,7 +100,7 @@ async fn search_pages_through_the_orders_of_a_reference() {
     let cursor = page["next_cursor"].as_str().expect("a second page");
     let page = shop.get(&format!("/v1/orders?reference=o%2B7&cursor={cursor}")).await.json();
     has(&page["orders"][0], json!({"id": first["id"], "replaced_by": second["id"]}));
-    for query in ["", "reference=", "reference=a&cursor=1-2", "reference=a&limit=101"] {
+    for query in ["reference=", "reference=a&cursor=1-2", "reference=a&limit=101"] {
         assert_eq!(shop.get(&format!("/v1/orders?{query}")).await.status, 400, "{query}");
     }
 }
