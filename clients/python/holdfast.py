@@ -94,6 +94,8 @@ __all__ = [
     "WaitingList",
 ]
 
+__version__ = "0.1.1"
+
 Json = dict[str, Any]
 UnitState = Literal["free", "held", "sold", "blocked"]
 _P = ParamSpec("_P")

@@ -11,6 +11,9 @@
  * a `RangeError` before any request.
  */
 
+/** The release of Holdfast that this file is from. */
+export const VERSION: string = "0.1.1";
+
 export type Json = Record<string, unknown>;
 
 /**
