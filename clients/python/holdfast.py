@@ -2295,7 +2295,7 @@ class _BaseClient(ABC):
 
     def list_orders(self, *, state: str | None = None) -> AsyncIterator[Hold]:
         """Lists the orders, newest first, without filed ones. Raises `HoldfastError`."""
-        return self._list("/v1/orders", "orders", _members(state=state, limit=100), _hold)
+        return self._list("/v1/orders", "orders", _members(state=state) | {"limit": 100}, _hold)
 
     def find_orders(self, reference: str) -> AsyncIterator[Hold]:
         """Lists the orders with this reference, newest first. Raises `HoldfastError`."""
