@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
-use clap::builder::{OsStringValueParser, TypedValueParser};
 use holdfast_client::{CallError, Client, ClientConfig, Credentials, is_https};
 
 use super::output::advice::shell_quote;
@@ -18,8 +17,7 @@ pub(super) struct CredentialArgs {
         global = true,
         env = "HOLDFAST_TOKEN_FILE",
         hide_env_values = true,
-        value_name = "FILE",
-        value_parser = OsStringValueParser::new().map(PathBuf::from)
+        value_name = "FILE"
     )]
     pub(super) token_file: Option<PathBuf>,
     /// The authorities that https trusts: a PEM file, or `system` for those of this machine. With

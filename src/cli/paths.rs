@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Command;
-use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::builder::{OsStringValueParser, PathBufValueParser, TypedValueParser};
 use tempfile::TempDir;
 
 use crate::CliError;
@@ -26,12 +26,19 @@ pub(super) fn temporary_dir(prefix: &str) -> Result<TempDir, CliError> {
     made.map_err(|e| CliError::Usage(format!("{e}: set TMPDIR to a writable directory")))
 }
 
-/// Makes every path argument of a command and its subcommands refuse a remote address.
+/// Makes every path argument of a command and its subcommands refuse a remote address. Only the
+/// global `--token-file` may be empty.
 pub(super) fn refuse_remote(command: Command) -> Command {
-    let parser = PathBufValueParser::new().try_map(|path| require_local(&path).map(|()| path));
+    let local = |path: PathBuf| require_local(&path).map(|()| path);
     command.mut_subcommands(refuse_remote).mut_args(|argument| {
-        let is_path = argument.get_value_parser().type_id() == TypeId::of::<PathBuf>();
-        if is_path { argument.value_parser(parser.clone()) } else { argument }
+        if argument.is_global_set() && argument.get_id() == "token_file" {
+            let path = OsStringValueParser::new().map(PathBuf::from);
+            return argument.value_parser(path.try_map(local));
+        }
+        if argument.get_value_parser().type_id() != TypeId::of::<PathBuf>() {
+            return argument;
+        }
+        argument.value_parser(PathBufValueParser::new().try_map(local))
     })
 }
 
