@@ -45,10 +45,10 @@ pub(crate) const SHOP_ABILITIES: [&str; 8] = [
     "the list of orders to ship",
     "edits, changes and exchanges of orders",
     "the late confirm of an expired order",
-    "lines with `from`",
+    "a line's choice among warehouses (`from`)",
     "orders of more than 32 lines",
-    "`hold_for_payment_ms`",
-    "`item receive`, `item move` and other joint adjustments",
+    "keeping an order's units while its payment is open (`hold_for_payment_ms`)",
+    "changing the stock of several items at once, as `item receive` and `item move` do",
     "the history of old sales, which are forgotten after their retention",
 ];
 

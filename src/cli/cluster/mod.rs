@@ -117,8 +117,8 @@ impl ClusterVerb {
         }
         super::output::commands::direct_to(init.nodes[0].clone());
         console.message("the cluster is ready");
-        let remedy = "To change that, empty the nodes now and add the flag, or stop them later for \
-                      `holdfast regroup`";
+        let remedy = "To change that, stop the nodes, delete their data directories, and run this \
+                      command with --shop. To keep data, use `holdfast regroup`";
         let fixed = "note: only `holdfast regroup` adds shards, and their number is final once the \
                      first sale is filed in the history";
         console.message(lacking(homes, remedy).as_deref().unwrap_or(fixed));

@@ -1,5 +1,5 @@
 //! Notes the abilities that a cluster lacks without `--shop`. Released scripts found such clusters,
-//! so the exit code stays.
+//! so the note is no finding: the exit code, the JSON and the line of a calm cluster stay.
 
 use holdfast_ledger::Homes;
 
@@ -10,10 +10,11 @@ use crate::cluster::SHOP_ABILITIES;
 pub(super) fn note(cluster: &NodeView) -> Option<StatusAlert> {
     let shards = u16::try_from(cluster.shards.len()).ok().filter(|shards| *shards > 0)?;
     let homes = Homes { shards, rule: cluster.homes };
+    let abilities = String::from_iter(SHOP_ABILITIES.map(|it| format!("\n         - {it}")));
     (!homes.keeps_tenants_whole()).then(|| {
         as_note(warning(
             "this cluster was founded without --shop",
-            &format!("orders sell more slowly, and it lacks {}", SHOP_ABILITIES.join("; ")),
+            &format!("orders sell more slowly, and it lacks:{abilities}"),
             "if a shop needs any of these: holdfast regroup, which stops the nodes \
              (docs/operating/regroup.md)",
         ))

@@ -110,7 +110,6 @@ impl Status {
             }
             let mut findings = of_shops.clone();
             findings.extend(schema::notes(&cluster));
-            findings.extend(homes::note(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
             findings.extend(history::notes(&views));
@@ -286,6 +285,9 @@ fn show(
     alerts.iter().for_each(|one| console.line(&one.text()));
     if alerts.is_empty() && cluster.cluster_id.is_some() {
         console.line("all nodes are serving; nothing to act on");
+    }
+    if let Some(note) = homes::note(cluster) {
+        console.line(&note.text());
     }
     if let Some(warning) = super::access::exposure_warning(views) {
         console.line(&warning);

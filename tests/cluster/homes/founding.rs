@@ -85,7 +85,7 @@ async fn founding_by_an_old_plan_has_no_shop_and_says_what_it_lacks() {
     let status = exits(&fleet, "status", 0).stdout;
     assert!(!status.contains("homes by tenant"), "{status}");
     let status = Vec::from_iter(status.split_whitespace()).join(" ");
-    for words in losses.into_iter().chain(["· this cluster was founded without --shop"]) {
+    for words in losses.into_iter().chain(["founded without --shop", "nothing to act on"]) {
         assert!(status.contains(words), "{words}: {status}");
     }
 }
