@@ -41,6 +41,8 @@ fn list_shows_who_holds_what_and_joins_its_pages() {
     let rest = shop.order(&format!("list --cursor {cursor}"));
     let joined = [&first, &rest].map(|page| page["orders"][0]["reference"].clone());
     assert_eq!((joined, &rest["next_cursor"]), ([json!("o2"), json!("o1")], &Value::Null));
+    shop.order("change o1 --return M=1");
+    assert_eq!(row(&shop.says("order list --state sold", 0, &[]), "o1")[1], "emptied");
     shop.says("order list --state sold --unshipped", 2, &["cannot be used with"]);
 }
 

@@ -94,6 +94,7 @@ pub(super) fn order_row(order: &Reservation) -> Value {
     let state = match order.replaced_by {
         Some(_) => "replaced".into(),
         None if super::lookup::is_exchanged(order) => "exchanged".into(),
+        None if super::lookup::is_emptied(order) => "emptied".into(),
         None => json!(order.state),
     };
     let is_held = order.state == ReservationState::Held;

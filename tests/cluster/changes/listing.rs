@@ -8,15 +8,15 @@ use crate::orders::each;
 
 pub(super) async fn orders_are_listed_newest_first_and_by_state(shop: Clerk<'_>) {
     assert_eq!(shop.read("/v1/orders").await, json!({"orders": []}));
-    shop.stock("mug*9 cap*9").await;
+    shop.stock("mug=9 cap=9").await;
     let brief = json!({"buyer": "bob", "reference": "e", "lines": units("mug"), "ttl_ms": 1});
     shop.grant("POST /v1/orders", brief).await;
     shop.sell("s", "mug cap").await;
     shop.does(&shop.sell("b", "cap").await, "return", json!({})).await;
     shop.does(&says(shop.place("r", "mug").await, "201"), "release", json!({})).await;
-    says(shop.place("refused", "mug*99").await, "409");
+    says(shop.place("refused", "mug=99").await, "409");
     shop.grant("POST /v1/items/mug/holds", json!({"buyer": "cy", "quantity": 1})).await;
-    let held = says(shop.place("h", "mug*2").await, "201");
+    let held = says(shop.place("h", "mug=2").await, "201");
 
     let numbers = async |filter: &str, limit| {
         let orders = shop.pages(&format!("/v1/orders?{filter}"), "orders", limit).await;
