@@ -28,6 +28,7 @@ fn parent_that_counts_beside_its_variants_is_named_by_its_row() {
         ("SKU", "SKU,parent_child,Units\na,Child,3\np,Parent,9", 3),
         ("SKU", "SKU,Relationship,Units\nx,,1\np,,9\na,Variation,3", 3),
         ("SKU", "SKU,Type,Units\na,simple,3\np,configurable,9", 3),
+        ("SKU", "SKU,Row type,Units\nx,Product,1\np,Product,7\na,SKU,3\nb,SKU,4", 3),
         ("SKU", "SKU,Units\nSW1,7\nSW1.1,3\nSW1.2,4", 2),
     ] {
         let noted = noted(&url, names, file);

@@ -30,6 +30,8 @@ fn status_is_named_with_a_flag_that_keeps_its_rows_off_sale() {
         ("Artikelstatus", "lieferbar", "ausgelistet"),
         ("État", "En ligne", "Désactivé"),
         ("Gesperrt", "", "x"),
+        ("Allow Purchases?", "Y", "N"),
+        ("Can be Sold", "True", "False"),
         ("Aktiv", "x", ""),
         ("Not for sale", "N", "Y"),
         ("Available", "yes", "no"),
@@ -51,6 +53,9 @@ fn status_is_named_with_a_flag_that_keeps_its_rows_off_sale() {
 fn variant_has_the_status_of_its_product() {
     for file in [
         "id,parent_id,Code,active,Units\n7,,p,0,0\n8,7,a,,4\n9,,q,1,0\n10,9,b,,5",
+        "Row type,Code,Visible,Units\nProduct,p,N,0\n  SKU,a,,4\nProduct,q,Y,0\n  SKU,b,,5",
+        "kind,Code,visible,Units\nProduct,p,false,0\nVariant,a,true,4\nProduct,q,true,0\n\
+         Variant,b,true,5",
         "Listing,Code,Status,Units\n7,p,ended,0\n7,a,,4\n9,q,active,0\n9,b,,5",
         "Code,Parent,Visibility,Units\na,p,visible,4\nb,q,visible,5\np,,hidden,0\nq,,visible,0",
     ] {
@@ -95,6 +100,13 @@ fn column_that_hides_no_units_gets_no_note() {
         let file = format!("Code,Units,{header},Active\na,5,{first},1\nb,9,{second},1\nc,0,,0");
         assert_eq!(notes(&import(&url, &FLAGS, &file, 0)), "", "{file}");
     }
+}
+
+#[test]
+fn setting_and_parent_are_not_suggested_as_quantity_or_name() {
+    let file = "item,total,Backorders enabled,Parent SKU\ntee,0,no,\ntee-s,4,yes,tee";
+    let noted = notes(&import(&shop(), &[], file, 0));
+    assert!(!noted.contains("--subtract") && !noted.contains("--column"), "{noted}");
 }
 
 #[test]

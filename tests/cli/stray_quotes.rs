@@ -35,6 +35,7 @@ fn cell_that_only_partly_looks_like_rows_gets_a_note() {
         "code;count;name;bin\nG1;5;\"Gnome\nH1;6\nP1;7;Planter 10\";B2",
         "code;count;name\nG1;5;\"Gnome\nTools\nP1;7;Planter 10\"",
         "code,count,name\nG1,5,\"Gnome, red\nP1,7,Planter, 10\"",
+        "code,name,count\nG1,\"Gnome, big,5\nP1,Planter 10\",7\nR1,Rake,1",
         "code, count, name\nG1, 5,\"Gnome\nP1, 7, Planter 10\"",
     ] {
         let noted = notes(&import(&url, &[&FLAGS[..], &["--dry-run"]].concat(), file, 0));

@@ -1,7 +1,7 @@
 //! Finds the rows that belong to one product: its own row and those of its variants.
 //!
-//! A variant either names its *parent* in a column, or shares a cell such as a listing's number
-//! with the product's first row.
+//! A variant names its *parent* in a column, or is marked as a variant below its parent, or shares
+//! a cell such as a listing's number with the product's first row.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,8 +11,12 @@ use super::words::{has_only_words, has_word, is_listed};
 
 /// The most columns that are tried as the one to which a variant refers.
 const KEY_COLUMNS_MAX: usize = 16;
+/// The most columns that are tried as that of the roles. Each costs a pass over the file.
+const ROLE_COLUMNS_MAX: usize = 4;
+/// The longest cell that is taken for a role, in bytes.
+pub(super) const ROLE_BYTES_MAX: usize = 40;
 
-const PARENTS: &str = "parent parentid parentsku master vater* eltern* hauptartikel* \
+pub(super) const PARENTS: &str = "parent parentid parentsku master vater* eltern* hauptartikel* \
     übergeordnet* padre genitore hoofdproduct";
 const KEYS: &str = "id uuid sku ugs asin code number no nr ref reference référence \
     artikelnummer artikelnr produktnummer";
@@ -21,10 +25,17 @@ const PRODUCTS: &str = "product item article artikel produkt produit du de";
 pub(super) const GROUPS: &str = "handle url-handle listing listing-id item-number item-id \
     product-id id-product item-group-id group-id style style-code";
 
+/// The headers of columns that say whether a row is a product or a variant.
+pub(super) const ROLES: &str = "type typ producttype artikeltyp produkttyp art kind level role \
+    relationship parentage parent-child";
+/// The roles of a row that its variants follow. Any product may have none.
+const PRODUCT_ROLES: &str = "product produkt produit";
+const FOLLOWING_ROLES: &str = "variant variante variation sku";
+
 /// The products that have variants in a file.
 #[derive(Default)]
 pub(super) struct Families<'a> {
-    /// For each variant that names its parent: the number of the parent's row.
+    /// For each variant with a parent: the number of the parent's row.
     parents: HashMap<usize, usize>,
     /// For each later row of a product: the number of its first row.
     first_rows: HashMap<usize, usize>,
@@ -35,7 +46,8 @@ pub(super) struct Families<'a> {
 impl<'a> Families<'a> {
     /// Reads the relations of all rows. `name_parts` has the columns that are joined into a name.
     pub(super) fn of(header: &SheetHeader<'a>, name_parts: &[usize]) -> Self {
-        let parents = find_parents(header, name_parts).unwrap_or_default();
+        let parents = find_parents(header, name_parts).or_else(|| find_preceding(header));
+        let parents = parents.unwrap_or_default();
         let first_rows = find_first_rows(header, name_parts).unwrap_or_default();
         let numbers: HashSet<usize> =
             parents.values().chain(first_rows.values()).copied().collect();
@@ -44,12 +56,12 @@ impl<'a> Families<'a> {
         Families { parents, first_rows, products }
     }
 
-    /// Returns the number of the row that a variant names as its parent.
+    /// Returns the number of the row of a variant's parent.
     pub(super) fn parent(&self, row: usize) -> Option<usize> {
         self.parents.get(&row).copied()
     }
 
-    /// Returns whether the file's variants name their parents.
+    /// Returns whether the file shows the parents of its variants.
     pub(super) fn has_parents(&self) -> bool {
         !self.parents.is_empty()
     }
@@ -108,6 +120,28 @@ fn find_parents(header: &SheetHeader<'_>, name_parts: &[usize]) -> Option<HashMa
         (parent != variant).then_some((*variant, *parent))
     });
     Some(parents.collect())
+}
+
+/// Finds the parents in a file that lists each `Product` with its `Variant` rows below it.
+fn find_preceding(header: &SheetHeader<'_>) -> Option<HashMap<usize, usize>> {
+    let names = &header.record.cells;
+    let columns = (0..names.len()).filter(|at| has_word(&names[*at], ROLES));
+    columns.take(ROLE_COLUMNS_MAX).find_map(|at| {
+        let mut parents = HashMap::new();
+        let mut product = None;
+        for row in header.rows() {
+            let role = row.cell(at);
+            if role.len() > ROLE_BYTES_MAX {
+                return None;
+            }
+            if is_listed(role, PRODUCT_ROLES) {
+                product = Some(row.number);
+            } else if is_listed(role, FOLLOWING_ROLES) {
+                parents.insert(row.number, product?);
+            }
+        }
+        (!parents.is_empty()).then_some(parents)
+    })
 }
 
 fn find_first_rows(

@@ -5,15 +5,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::families::{Families, GROUPS};
+use super::families::{Families, GROUPS, ROLE_BYTES_MAX, ROLES};
 use super::header::SheetHeader;
 use super::rivals::PLACES;
 use super::words::{has_only_words, has_word, is_listed};
 
 /// The most columns of each kind that are examined. Each may cost a pass over the file.
 const COLUMNS_MAX: usize = 4;
-/// The longest cell that is taken for a role, in bytes.
-const ROLE_BYTES_MAX: usize = 40;
 
 const TITLES: &str = "name title item-name product product-name article artikel artikelname \
     bezeichnung titel nom titre produit model modell";
@@ -26,8 +24,6 @@ const OTHER_OPTIONS: &str = "variation-name variant-name variant-title relations
 /// The cells of an option that stand for all variants.
 const ALL: &str = "all all-sizes all-variants total alle gesamt summe tous toutes";
 
-const ROLES: &str = "type typ producttype artikeltyp produkttyp art kind level role \
-    relationship parentage parent-child";
 const PARENT_ROLES: &str = "parent variable configurable master variation-parent \
     parent-product vater* hauptartikel elternartikel";
 const VARIANT_ROLES: &str = "child variation variant variante kindartikel déclinaison combination";

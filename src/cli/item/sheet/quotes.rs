@@ -29,7 +29,8 @@ struct RecordLine {
     cells: usize,
     /// The number of cells up to the last one that is not empty.
     filled: usize,
-    has_quantity: bool,
+    /// The positions of the cells that are numbers.
+    numbers: Vec<usize>,
     has_letters: bool,
     /// Whether a space follows a delimiter, as in a sentence.
     is_prose: bool,
@@ -57,7 +58,7 @@ impl StrayQuotes {
         if rows < 2 {
             return Ok(());
         }
-        let quantities = lines.iter().filter(|line| line.has_quantity).count();
+        let quantities = lines.iter().filter(|line| self.has_quantity(line)).count();
         let is_certain = lines.iter().all(|line| self.is_complete(line) && !line.is_prose)
             && (quantities >= 2 || self.quantity.is_none());
         if is_certain {
@@ -117,13 +118,21 @@ impl StrayQuotes {
         let cell = cells::trim(cell);
         let has_letters = cell.contains(char::is_alphabetic);
         line.has_letters |= has_letters;
-        if self.quantity == Some(line.cells) {
-            line.has_quantity = cell.contains(char::is_numeric) && !has_letters;
+        if cell.contains(char::is_numeric) && !has_letters {
+            line.numbers.push(line.cells);
         }
         line.cells += 1;
         if !cell.is_empty() {
             line.filled = line.cells;
         }
+    }
+
+    /// Returns whether a line has a number in the column of quantities. A delimiter in an earlier
+    /// text moves that number to the right.
+    fn has_quantity(&self, line: &RecordLine) -> bool {
+        let Some(at) = self.quantity else { return false };
+        let shift = line.filled.saturating_sub(self.width);
+        line.numbers.contains(&at) || line.numbers.contains(&(at + shift))
     }
 
     /// Returns whether a line has a cell for each column, and none beyond them.
@@ -135,9 +144,9 @@ impl StrayQuotes {
     fn is_like_row(&self, line: &RecordLine) -> bool {
         // A file without quotes may have delimiters in its texts. A list of sizes has no letters.
         if line.filled > self.width {
-            return line.has_quantity && line.has_letters;
+            return self.has_quantity(line) && line.has_letters;
         }
-        let signs = [self.is_complete(line), line.has_quantity, !line.is_prose];
+        let signs = [self.is_complete(line), self.has_quantity(line), !line.is_prose];
         line.cells > 1 && signs.into_iter().filter(|sign| *sign).count() >= 2
     }
 }

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 
 use super::cells::excerpt;
 use super::delivery::is_usual_header;
+use super::families::PARENTS;
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::quantity::{QuantityColumns, names_withheld_units};
@@ -39,6 +40,8 @@ const QUANTITIES: &str = "qty quantity accepted actual delivered received counte
 /// Figures that are not the delivery's units.
 const OTHER_FIGURES: &str = "price cost value weight kg date at on by no nr number id name \
     description text preis gewicht datum";
+/// Settings of a shop, such as `Backorders enabled`.
+const SETTINGS: &str = "allow allowed enable enabled erlaubt";
 const ORDERED: &str = "ordered order bestell*";
 const CODES: &str = "sku your-code your-item your-part your-art* our-code our-item our-part \
     customer-item customer-part part-no part-number ihre-art* kundenart*";
@@ -139,7 +142,7 @@ impl RivalSearch<'_> {
     fn kind_of(&self, name: &str) -> Option<RivalKind> {
         let is_net = has_word(self.header.record.cell(self.quantity.base), SENT);
         if has_word(name, UNSENT) {
-            (!is_net).then_some(RivalKind::Deduction)
+            (!is_net && !has_word(name, SETTINGS)).then_some(RivalKind::Deduction)
         } else if has_word(name, CONDITIONS) {
             Some(RivalKind::Condition)
         } else if has_word(name, OTHER_FIGURES) {
@@ -222,6 +225,9 @@ impl RivalSearch<'_> {
 /// Returns the way in which a column with this header could change the name. Only a delivery note
 /// joins its rows unasked.
 fn kind_of_name(name: &str, is_delivery: bool) -> Option<RivalKind> {
+    if has_word(name, PARENTS) {
+        return None;
+    }
     let joined = [(PLACES, RivalKind::Place), (VARIANTS, RivalKind::Variant)];
     let joined = joined.into_iter().filter(|_| is_delivery);
     let mut kinds = [(CODES, RivalKind::Code)].into_iter().chain(joined);
