@@ -9,8 +9,13 @@ from dataclasses import dataclass
 
 from holdfast import Hold
 
-from . import changes, lines, prices, purchases
+from . import lines, prices, purchases
 from .shop import Postponed, Shop
+
+DEBT_ADVICE = (
+    "The shop cannot collect a debt. Unless the provider gets the money back, the order keeps its "
+    "units from other buyers until you return them. The buyer can then order again."
+)
 
 
 @dataclass(frozen=True)
@@ -31,22 +36,32 @@ class NeedsStaff(Exception):
 
 
 def read(shop: Shop, key: str) -> Account:
-    """Reads the account of a sold purchase. Raises `Postponed` while its order is changing."""
-    done = changes.keys_in(shop, key, "done")
+    """Reads a sold purchase's account, and notes any debt. Raises `Postponed` during a change."""
+    done = purchases.change_keys(shop, key, "done")
     order = purchases.read_order(shop, key)
-    if changes.keys_in(shop, key, "paid") or changes.keys_in(shop, key, "done") != done:
+    if purchases.change_keys(shop, key, "paid") or purchases.change_keys(shop, key, "done") != done:
         raise Postponed("a change of the order has no result yet")
     if order.returning:
         raise Postponed("the return has not yet reached every line")
     if order.changes < len(done):
         raise Postponed("a restore has lost a change of the order, which must be repeated first")
     received = sum(shop.provider.received_cents(payment) for payment in [key, *done])
-    return Account(
+    account = Account(
         order=order,
         worth_cents=_worth_cents(shop, key, order),
         received_cents=received + _credit_cents(shop, key),
         paid_out_cents=shop.provider.paid_out_cents(key),
     )
+    _note_debt(shop, key, -account.surplus_cents)
+    return account
+
+
+def _note_debt(shop: Shop, key: str, cents: int) -> None:
+    """Keeps one note for as long as an order has a debt."""
+    with shop.db.transaction():
+        shop.db.run("DELETE FROM notes WHERE subject = ? AND kind = 'unpaid'", key)
+        if cents > 0:
+            shop.tell_staff(key, f"The buyer owes {cents} cents. {DEBT_ADVICE}", kind="unpaid")
 
 
 def _credit_cents(shop: Shop, key: str) -> int:

@@ -90,11 +90,6 @@ def exists(shop: Shop, key: str) -> bool:
     return shop.db.row("SELECT 1 FROM changes WHERE key = ?", key) is not None
 
 
-def keys_in(shop: Shop, purchase: str, state: State) -> list[str]:
-    query = "SELECT key FROM changes WHERE purchase = ? AND state = ? ORDER BY rowid"
-    return shop.db.column(query, purchase, state)
-
-
 def open_keys(shop: Shop) -> list[str]:
     """Lists the paid changes first, because the others may wait for them."""
     query = "SELECT key FROM changes WHERE state IN ('paid', 'unpaid') ORDER BY state, rowid"
@@ -158,7 +153,7 @@ def _move(shop: Shop, change: Change, old: State, new: State) -> bool:
     with shop.db.transaction():
         if _load(shop, change.key).state != old:
             return False
-        if new == "paid" and keys_in(shop, change.purchase, "paid"):
+        if new == "paid" and purchases.change_keys(shop, change.purchase, "paid"):
             return False
         shop.db.run("UPDATE changes SET state = ? WHERE key = ?", new, change.key)
         if new == "ended":

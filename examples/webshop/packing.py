@@ -43,9 +43,7 @@ def read_covered_order(shop: Shop, order_id: str) -> Hold:
         shop.tell_staff(purchase["key"], f"Check the payment, and ship by hand: {reason}.")
         raise Postponed("the order's worth is unknown") from reason
     if account.surplus_cents < 0:
-        debt = f"The buyer owes {-account.surplus_cents} cents."
-        shop.tell_staff(purchase["key"], debt, kind="unpaid")
-        raise Postponed(debt)
+        raise Postponed(f"the buyer owes {-account.surplus_cents} cents")
     return account.order
 
 

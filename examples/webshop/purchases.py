@@ -21,6 +21,7 @@ class StoredPurchase:
     pay_within_ms: int | None
     state: Literal["open", "sold", "ended"]
     order_id: str | None
+    origin: str
     giver: str | None
     credit_cents: int
     exchange_attempt: int
@@ -30,8 +31,10 @@ class StoredPurchase:
 def insert(
     shop: Shop, key: str, terms: Purchase, prices: Prices, pay_within_ms: int | None
 ) -> None:
-    statement = "INSERT INTO purchases (key, terms, prices, pay_within_ms) VALUES (?, ?, ?, ?)"
-    shop.db.run(statement, key, json.dumps(terms), json.dumps(prices), pay_within_ms)
+    statement = (
+        "INSERT INTO purchases (key, origin, terms, prices, pay_within_ms) VALUES (?, ?, ?, ?, ?)"
+    )
+    shop.db.run(statement, key, key, json.dumps(terms), json.dumps(prices), pay_within_ms)
 
 
 def exists(shop: Shop, key: str) -> bool:
@@ -48,6 +51,7 @@ def load(shop: Shop, key: str) -> StoredPurchase:
         pay_within_ms=row["pay_within_ms"],
         state=row["state"],
         order_id=row["order_id"],
+        origin=row["origin"],
         giver=row["giver"],
         credit_cents=row["credit_cents"],
         exchange_attempt=row["exchange_attempt"],
@@ -104,20 +108,29 @@ def _find_returned_order(shop: Shop, key: str) -> Hold | None:
     return order
 
 
+def sharing_money_with(shop: Shop, key: str) -> list[str]:
+    """Lists a purchase, and all that exchanges connect with it."""
+    query = "SELECT key FROM purchases WHERE origin = (SELECT origin FROM purchases WHERE key = ?)"
+    return shop.db.column(query, key)
+
+
+def change_keys(shop: Shop, key: str, state: str) -> list[str]:
+    query = "SELECT key FROM changes WHERE purchase = ? AND state = ? ORDER BY rowid"
+    return shop.db.column(query, key, state)
+
+
 def request_review(shop: Shop, key: str) -> None:
     """Lets the next run of the jobs refund whatever the buyer has paid too much.
 
-    Call it also after a return that your staff has made outside of this program.
+    Call it also after a return or change that your staff has made outside of this program.
     """
     update = "UPDATE purchases SET reviews_requested = reviews_requested + 1 WHERE key = ?"
-    shop.db.run(update, key)
+    with shop.db.transaction():
+        for affected in sharing_money_with(shop, key):
+            shop.db.run(update, affected)
 
 
 def finish_review(shop: Shop, purchase: StoredPurchase) -> None:
     """Ends the requests that `purchase` had when it was loaded."""
-    with shop.db.transaction():
-        update = "UPDATE purchases SET reviews_done = ? WHERE key = ?"
-        shop.db.run(update, purchase.reviews_requested, purchase.key)
-        # The balance of an exchange depends on that of its giver.
-        for receiver in shop.db.column("SELECT key FROM purchases WHERE giver = ?", purchase.key):
-            request_review(shop, receiver)
+    update = "UPDATE purchases SET reviews_done = ? WHERE key = ?"
+    shop.db.run(update, purchase.reviews_requested, purchase.key)

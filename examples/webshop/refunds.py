@@ -3,14 +3,14 @@
 A review never asks which return or payment has happened, so a repeat finds nothing more to refund.
 """
 
-from . import accounts, changes, purchases
+from . import accounts, purchases
 from .shop import Postponed, Shop
 
 
 def review(shop: Shop, key: str) -> None:
     """Refunds whatever a purchase with a verdict is owed. It is safe to repeat."""
     purchase = purchases.load(shop, key)
-    ended = [key] if purchase.state == "ended" else changes.keys_in(shop, key, "ended")
+    ended = [key] if purchase.state == "ended" else purchases.change_keys(shop, key, "ended")
     for payment in ended:
         # Money can arrive after its purchase or change has ended.
         if shop.provider.received_cents(payment) > 0:
@@ -24,15 +24,19 @@ def review(shop: Shop, key: str) -> None:
 
 
 def _pay_surplus(shop: Shop, key: str) -> None:
-    """Refunds an order's balance minus its worth."""
+    """Refunds an order's balance minus its worth, but never more than the provider has left."""
+    shared = purchases.sharing_money_with(shop, key)
+    paid_out = sum(map(shop.provider.paid_out_cents, shared))
     account = accounts.read(shop, key)
-    due = account.surplus_cents
-    if due < 0:
-        shop.tell_staff(key, f"The buyer owes {-due} cents.", kind="unpaid")
+    # An exchange passes units on at their full price, although a discount may have paid for them.
+    surcharges = [paid for each in shared for paid in purchases.change_keys(shop, each, "done")]
+    left = sum(map(shop.provider.received_cents, shared + surcharges)) - paid_out
+    due = min(account.surplus_cents, left)
     if due > 0:
         # The key names the sum of the earlier payouts. If one of them is still on its way after
         # a crash, it has this key too, and the provider makes only one of the two.
-        shop.provider.pay_out(f"{key}/refund-after-{account.paid_out_cents}", key, due)
+        origin = purchases.load(shop, key).origin
+        shop.provider.pay_out(f"{origin}/refund-after-{paid_out}", key, due)
         if shop.provider.paid_out_cents(key) < account.paid_out_cents + due:
             raise Postponed("the provider does not show the whole refund yet")
 

@@ -22,6 +22,8 @@ CREATE TABLE IF NOT EXISTS purchases (
     pay_within_ms INTEGER,
     state TEXT NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'sold', 'ended')),
     order_id TEXT UNIQUE,
+    -- The purchase whose payment began a chain of exchanges. Without a giver, it is `key`.
+    origin TEXT NOT NULL,
     -- For an exchange: the purchase that has passed the units on, and its price for them.
     giver TEXT REFERENCES purchases,
     credit_cents INTEGER NOT NULL DEFAULT 0,
@@ -32,7 +34,7 @@ CREATE TABLE IF NOT EXISTS purchases (
     reviews_done INTEGER NOT NULL DEFAULT 0
 );
 CREATE INDEX IF NOT EXISTS purchases_by_state ON purchases (state);
-CREATE INDEX IF NOT EXISTS purchases_by_giver ON purchases (giver);
+CREATE INDEX IF NOT EXISTS purchases_by_origin ON purchases (origin);
 CREATE INDEX IF NOT EXISTS purchases_to_review ON purchases (key)
     WHERE reviews_done < reviews_requested;
 

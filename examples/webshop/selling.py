@@ -86,6 +86,8 @@ def book_exchange(shop: Shop, key: str, order: Hold, giver: str) -> None:
     giver_lines = purchases.read_order(shop, giver).lines or []
     [given] = (line for line in giver_lines if line.id == order.replaces)
     cents = prices.of_order(shop, giver).cents(given.item, given.change)
+    if cents < 0:
+        raise ValueError("a discount cannot be passed on, because the giver keeps it too")
     units = sum(line.quantity for line in order.lines or [] if not line.included)
     # Units that were passed on are no longer sold in the giver's line, and stay billable there.
     credit_cents = cents * min(units, (given.billable or 0) - given.sold)
@@ -93,8 +95,8 @@ def book_exchange(shop: Shop, key: str, order: Hold, giver: str) -> None:
         if shop.claim_key(key, {"giver": giver}):
             # No checkout has made this order, so it has no terms to repeat.
             purchases.insert(shop, key, terms={}, prices={given.item: cents}, pay_within_ms=None)
-            update = "UPDATE purchases SET giver = ?, credit_cents = ? WHERE key = ?"
-            shop.db.run(update, giver, credit_cents, key)
+            update = "UPDATE purchases SET origin = ?, giver = ?, credit_cents = ? WHERE key = ?"
+            shop.db.run(update, purchases.load(shop, giver).origin, giver, credit_cents, key)
         purchases.book_sale(shop, key, order)
 
 

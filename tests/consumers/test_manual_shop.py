@@ -80,8 +80,8 @@ class History:
         for item, cents in PRICES.items():
             self.set_price(item, cents)
         self.orders, self.shelf, self.deleted = {}, Counter(TOTALS), set()
-        # The payments that are taken back now, and the orders that have ever had one.
-        self.disputes, self.was_disputed = set(), set()
+        # The payments that are taken back now.
+        self.disputes = set()
         self.spread = self.dice.sample(MAY_SPREAD, seed % 2 * 4)
         for item, total in TOTALS.items():
             parts = [{"item": it, "quantity": n} for it, n in PARTS.get(item, {}).items()]
@@ -214,7 +214,6 @@ class History:
         else:
             provider.set_chargeback(key, self.dice.choice([1, 700, 10**6]))
         self.disputes.add(key)
-        self.was_disputed.add(order.key)
         if self.dice.random() < 0.5:
             self.rig.attempt(jobs.on_payment, key)
 
@@ -405,13 +404,7 @@ class History:
         # An order is short while the lines of a deleted item are being erased.
         wait_until("none waits", lambda: not any(it.short for it in self.client.orders_to_ship()))
         self.pack()
-        # The review of a giver requests that of each receiver.
         self.rig.settle()
-        for _ in (it for it in self.orders.values() if it.giver):
-            self.rig.settle()
-
-    def has_lost_money(self, order):
-        return order.key in self.was_disputed or (order.giver and self.has_lost_money(order.giver))
 
     def check(self):
         wait_until("write-offs are at home", lambda: is_at_rest(self.client, MAY_SPREAD))
@@ -419,11 +412,8 @@ class History:
         assert not self.rig.has_work()
         reported = set()
         for kind, subject in self.rig.notes():
-            if kind == "unpaid":
-                assert self.has_lost_money(self.orders[subject]), subject
-            else:
-                assert self.deleted and subject in self.orders, subject
-                reported.add(subject)
+            assert kind == "check" and self.deleted and subject in self.orders, subject
+            reported.add(subject)
         sold = Counter()
         for number, order in self.orders.items():
             assert self.surplus_cents(order) == 0, (number, order)

@@ -3,6 +3,7 @@
 Each case compares the parcels with the money that the provider has kept.
 """
 
+import random
 from unittest.mock import Mock, patch
 
 import pytest
@@ -16,6 +17,24 @@ __all__ = ["killed_at_each_step", "shop"]
 
 ONE_CAP = {"item": "cap", "quantity": 1}
 BRIEF = {"ttl_ms": 1000, "max_ttl_ms": 1000, "max_lifetime_ms": 1000}
+
+
+def offer_voucher(shop, cents):
+    shop.client.put_item("voucher", {"total": 9, "ships": False})
+    prices.set_price(shop.shop, "voucher", -cents)
+
+
+def pass_on(shop, key, giver, item="mug"):
+    lines = purchases.read_order(shop.shop, giver).lines
+    given = {"hold": next(it.id for it in lines if it.item == item and it.sold), "quantity": 1}
+    gift = shop.client.place_order(
+        [{"item": item}], key=key, buyer=key, returns=given, confirm=True
+    )
+    selling.book_exchange(shop.shop, key, gift.hold, giver)
+
+
+def note_texts(shop):
+    return shop.shop.db.column("SELECT text FROM notes")
 
 
 def add(shop, key, *lines, returns=()):
@@ -180,9 +199,8 @@ def test_units_that_nobody_has_paid_for_are_not_packed(shop):
 
 
 def test_chargeback_stops_the_units_that_the_buyer_has_passed_on(shop):
-    given = {"hold": shop.buy("ann", mug=1).lines[0].id, "quantity": 1}
-    gift = shop.client.place_order([ONE_MUG], key="dee", buyer="dee", returns=given, confirm=True)
-    selling.book_exchange(shop.shop, "dee", gift.hold, "ann")
+    shop.buy("ann", mug=1)
+    pass_on(shop, "dee", "ann")
     shop.provider.refund("ann")
     assert shop.packed() == []
     returns.take_back(shop.shop, "back", "dee")
@@ -246,3 +264,70 @@ def test_shop_works_on_one_shard_without_the_flag(binary, tmp_path):
         jobs.pack(rig.shop)
         assert [len(parcel.contents) for parcel in packing.parcels(rig.shop)] == [2]
         rig.close()
+
+
+@pytest.mark.parametrize("is_cancelled", [True, False])
+def test_exchange_passes_on_discounted_goods_and_pays_no_discount_out(shop, is_cancelled):
+    offer_voucher(shop, 1000)
+    shop.buy("ann", mug=1, voucher=1)
+    pass_on(shop, "dee", "ann")
+    if is_cancelled:
+        returns.cancel(shop.shop, "back", "dee")
+    shop.settle()
+    expected = (200, []) if is_cancelled else (0, [("mug", 1)])
+    assert (shop.provider.paid_out_cents("dee"), shop.packed()) == expected
+    with pytest.raises(ValueError, match="discount"):
+        pass_on(shop, "eve", "ann", "voucher")
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_giver_and_receivers_pay_for_what_they_keep_less_the_discounts(shop, seed):
+    dice, mugs, vouchers = random.Random(seed), {"ann": 4}, seed % 2
+    offer_voucher(shop, 2000)
+    shop.buy("ann", mug=4, **({"voucher": 1} if vouchers else {}))
+    while any(mugs.values()):
+        owner = dice.choice([key for key, units in mugs.items() if units])
+        key, step = f"k{dice.random()}", dice.choice(["pass on", "cancel", "discount"])
+        if step == "pass on":
+            pass_on(shop, key, owner)
+            mugs[owner] -= 1
+            mugs[key] = 1
+        elif step == "cancel":
+            changes.begin(shop.shop, key, owner, returns=[ONE_MUG])
+            mugs[owner] -= 1
+        elif not vouchers:
+            changes.begin(shop.shop, key, "ann", added=[{"item": "voucher"}])
+            vouchers = 1
+        shop.settle()
+        kept_cents = sum(map(shop.net_cents, mugs))
+        assert kept_cents >= max(1200 * sum(mugs.values()) - 2000 * vouchers, 0)
+    assert (kept_cents, shop.notes()) == (0, [])
+
+
+def test_debt_has_one_note_with_its_present_amount(shop):
+    shop.buy("ann", mug=1)
+    for cents in 1000, 300:
+        shop.provider.set_chargeback("ann", cents)
+        shop.settle()
+        [note] = note_texts(shop)
+        assert f"owes {cents} cents" in note and "cannot collect" in note
+    returns.cancel(shop.shop, "back", "ann")
+    shop.settle()
+    assert (shop.notes(), shop.net_cents("ann")) == ([], 0)
+
+
+def test_unpaid_orders_are_noted_and_keep_their_units_until_they_are_returned(shop):
+    for key in "ann", "bob", "cy":
+        shop.buy(key, mug=1)
+    shop.settle()
+    shop.client.count(shop.client.stock(["mug"])["mug"], 1, key="count")
+    for key in "ann", "bob":
+        shop.provider.refund(key)
+    shop.settle()
+    assert [it.short for it in shop.client.orders_to_ship()] == [0, 1, 1]
+    assert (shop.packed(), sorted(shop.notes())) == ([], [("unpaid", "ann"), ("unpaid", "bob")])
+    assert all("keeps its units" in text for text in note_texts(shop))
+    for key in "ann", "bob":
+        returns.cancel(shop.shop, f"{key}-back", key)
+    shop.settle()
+    assert (shop.packed(), shop.notes()) == ([("mug", 1)], [])
