@@ -25,6 +25,14 @@ class ParcelLine:
 
 
 @dataclass(frozen=True)
+class Counts:
+    """A line's running totals when the shop stored its order, or made its last parcel."""
+
+    shipped: int = 0
+    came_back: int = 0
+
+
+@dataclass(frozen=True)
 class Parcel:
     number: int
     order_id: str
@@ -57,7 +65,7 @@ def ship(shop: Shop, order: Hold) -> None:
         return
     # The shipment below names the listed units, so it includes none that are added after this.
     read_covered_order(shop, order.id)
-    shop.db.run("INSERT OR IGNORE INTO packing VALUES (?, ?)", order.id, _shipped_as_json(order))
+    shop.db.run("INSERT OR IGNORE INTO packing VALUES (?, ?)", order.id, _counts_as_json(order))
     # The result does not matter: `pack` reads which units have shipped, and the others stay listed.
     shop.client.ship(order)
 
@@ -69,21 +77,20 @@ def pack(shop: Shop, order_id: str) -> None:
         shop.tell_staff(order_id, "Holdfast has lost this order. Check its last parcel.")
         shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
         return
-    if _unpacked(order, _packed(shop, order_id)):
+    if _unpacked(shop, order):
         # A crash can put a chargeback between the shipment and its parcel.
         order = read_covered_order(shop, order_id)
     with shop.db.transaction():
-        packed = _packed(shop, order_id)
-        if contents := _unpacked(order, packed):
+        if contents := _unpacked(shop, order):
             insert = "INSERT INTO parcels (order_id, reference, contents) VALUES (?, ?, ?)"
             shop.db.run(insert, order.id, order.reference, json.dumps(list(map(asdict, contents))))
         lines = order.lines or []
-        if packed.keys() - {line.id for line in lines}:
+        if _packed(shop, order_id).keys() - {line.id for line in lines}:
             shop.tell_staff(order_id, "An item was deleted during the packing. Check the parcel.")
         if any(line.to_ship for line in lines if line.ships):
             # An unanswered shipment may still act, so the order stays stored.
             update = "UPDATE packing SET packed = ? WHERE order_id = ?"
-            shop.db.run(update, _shipped_as_json(order), order_id)
+            shop.db.run(update, _counts_as_json(order), order_id)
         else:
             shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
 
@@ -101,21 +108,28 @@ def parcels(shop: Shop, after: int = 0) -> list[Parcel]:
     return found
 
 
-def _packed(shop: Shop, order_id: str) -> dict[str, int]:
+def _packed(shop: Shop, order_id: str) -> dict[str, Counts]:
     [stored] = shop.db.column("SELECT packed FROM packing WHERE order_id = ?", order_id)
-    return dict(json.loads(stored))
+    return {line_id: Counts(**counts) for line_id, counts in json.loads(stored).items()}
 
 
-def _unpacked(order: Hold, packed: dict[str, int]) -> list[ParcelLine]:
+def _unpacked(shop: Shop, order: Hold) -> list[ParcelLine]:
+    packed = _packed(shop, order.id)
     contents = []
     for line in order.lines or []:
+        before = packed.get(line.id, Counts())
+        shipped = line.shipped - before.shipped
         # Units that were returned while their parcel waited for money are no longer paid for.
-        units = line.shipped - max(packed.get(line.id, 0), line.came_back)
+        returned = line.came_back - before.came_back
+        if shipped and returned and before.shipped:
+            advice = "If the returned units are from an earlier parcel, send as many by hand."
+            shop.tell_staff(order.id, f"A return has reduced a waiting parcel. {advice}")
         # A bundle's part counts as shipped with its bundle, even if it is a ticket.
-        if line.ships and units > 0:
-            contents.append(ParcelLine(line.item, units, line.included))
+        if line.ships and shipped > returned:
+            contents.append(ParcelLine(line.item, shipped - returned, line.included))
     return contents
 
 
-def _shipped_as_json(order: Hold) -> str:
-    return json.dumps({line.id: line.shipped for line in order.lines or []})
+def _counts_as_json(order: Hold) -> str:
+    counts = {line.id: asdict(Counts(line.shipped, line.came_back)) for line in order.lines or []}
+    return json.dumps(counts)

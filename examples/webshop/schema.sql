@@ -80,7 +80,7 @@ CREATE TABLE IF NOT EXISTS payment_feed (
 );
 INSERT INTO payment_feed SELECT NULL WHERE NOT EXISTS (SELECT 1 FROM payment_feed);
 
--- The orders that are being shipped. `packed` is JSON: each line's units that need no new parcel.
+-- The orders that are being shipped. `packed` is JSON: each line's `packing.Counts`.
 CREATE TABLE IF NOT EXISTS packing (
     order_id TEXT PRIMARY KEY,
     packed TEXT NOT NULL

@@ -331,3 +331,21 @@ def test_unpaid_orders_are_noted_and_keep_their_units_until_they_are_returned(sh
         returns.cancel(shop.shop, f"{key}-back", key)
     shop.settle()
     assert (shop.packed(), shop.notes()) == ([("mug", 1)], [])
+
+
+@pytest.mark.parametrize("is_returned_before", [True, False])
+def test_parcel_after_an_earlier_one_has_only_the_paid_units(shop, is_returned_before):
+    def take_one_back():
+        changes.begin(shop.shop, "less", "ann", returns=[ONE_MUG | {"after_shipment": True}])
+
+    order = shop.buy("ann", mug=3)
+    shop.client.ship(order.lines[0].id, shipped=1)
+    if is_returned_before:
+        take_one_back()
+    packing.ship(shop.shop, purchases.read_order(shop.shop, "ann"))
+    shop.provider.set_chargeback("ann", 1200)
+    if not is_returned_before:
+        assert shop.packed() == []
+        take_one_back()
+    expected = ([("mug", 2)], []) if is_returned_before else ([("mug", 1)], [("check", order.id)])
+    assert (shop.packed(), shop.notes()) == expected
