@@ -9,6 +9,8 @@
 
 Added units cost today's price. A line names its change only by a number, so an order has one
 change in the state `paid` at a time: the newest lines then belong to that change.
+
+An order with a debt takes no surcharge: the debt would use it up, and the new lines would not ship.
 """
 
 import json
@@ -19,8 +21,8 @@ from typing import Literal
 
 from holdfast import Done, Hold, Json, Pending, Refused, Unknown
 
-from . import baskets, lines, prices, purchases
-from .shop import Shop
+from . import accounts, baskets, lines, prices, purchases
+from .shop import Postponed, Shop
 
 PAY_WITHIN_SECONDS = 30 * 60
 
@@ -48,26 +50,35 @@ def begin(
     order = purchases.read_order(shop, purchase)
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "returns": returns, "added": added}):
-            quoted = prices.quote(shop, added)
-            cents = _added_cents(added, quoted) - _returned_cents(shop, purchase, order, returns)
-            shop.db.run(
-                "INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, ?, 'unpaid', NULL)",
-                key,
-                purchase,
-                json.dumps(returns),
-                json.dumps(added),
-                json.dumps(quoted),
-                max(cents, 0),
-                time.time() + PAY_WITHIN_SECONDS,
-            )
+            insert(shop, key, purchase, order, returns, added)
     return make(shop, key)
+
+
+def insert(
+    shop: Shop, key: str, purchase: str, order: Hold, returns: Sequence[Json], added: Sequence[Json]
+) -> None:
+    quoted = prices.quote(shop, added)
+    cents = _added_cents(added, quoted) - _returned_cents(shop, purchase, order, returns)
+    shop.db.run(
+        "INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, ?, 'unpaid', NULL)",
+        key,
+        purchase,
+        json.dumps(returns),
+        json.dumps(added),
+        json.dumps(quoted),
+        max(cents, 0),
+        time.time() + PAY_WITHIN_SECONDS,
+    )
 
 
 def make(shop: Shop, key: str) -> Result:
     """Takes a stored change as far as its surcharge allows. It is safe to repeat."""
     change = _load(shop, key)
     if change.state == "unpaid":
-        is_paid = change.surcharge_cents == 0 or shop.provider.charge(key, change.surcharge_cents)
+        try:
+            is_paid = change.surcharge_cents == 0 or _charge(shop, change)
+        except Postponed as reason:
+            return Pending("other-change", str(reason))
         if is_paid is None and time.time() <= change.pay_by:
             return Pending("payment", "the surcharge has no result yet")
         _move(shop, change, "unpaid", "paid" if is_paid else "ended")
@@ -77,7 +88,7 @@ def make(shop: Shop, key: str) -> Result:
     if change.state == "ended":
         # It is not sent again: a restored cluster would have forgotten its refusal.
         shop.provider.refund(key)
-        return Refused("ended", "the change was refused, or its surcharge was not paid")
+        return Refused("ended", "the change was refused or not paid, or its order has a debt")
     result = _send(shop, change)
     if isinstance(result, Done):
         _book(shop, change, result.hold)
@@ -118,6 +129,16 @@ def _returned_cents(shop: Shop, purchase: str, order: Hold, returns: Sequence[Js
         # Holdfast refuses a return that fits no line.
         cents += min(unit_prices, default=0) * baskets.units_of(returned)
     return cents
+
+
+def _charge(shop: Shop, change: Change) -> bool | None:
+    """Returns the surcharge's result so far. It is `False` unless the order itself is paid."""
+    try:
+        if accounts.read(shop, change.purchase).surplus_cents < 0:
+            return False
+    except accounts.NeedsStaff:
+        return False
+    return shop.provider.charge(change.key, change.surcharge_cents)
 
 
 def _send(shop: Shop, change: Change) -> Done | Refused | Unknown:

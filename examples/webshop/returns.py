@@ -14,8 +14,6 @@ def cancel(shop: Shop, key: str, purchase: str) -> changes.Result | None:
 
     Unlike `take_back`, it leaves tickets in the order.
     """
-    if changes.exists(shop, key):
-        return changes.make(shop, key)
     order = purchases.read_order(shop, purchase)
     unshipped = [
         {"hold": line.id, "quantity": line.to_ship}
@@ -23,11 +21,14 @@ def cancel(shop: Shop, key: str, purchase: str) -> changes.Result | None:
         # A bundle's parts come back with the bundle.
         if line.to_ship and not line.included
     ]
-    if not unshipped:
-        # The order may still have lost units by the deletion of their item.
-        purchases.request_review(shop, purchase)
-        return None
-    return changes.begin(shop, key, purchase, returns=unshipped)
+    with shop.db.transaction():
+        if shop.claim_key(key, {"cancel": purchase}) and unshipped:
+            changes.insert(shop, key, purchase, order, returns=unshipped, added=[])
+    if changes.exists(shop, key):
+        return changes.make(shop, key)
+    # The order may still have lost units by the deletion of their item.
+    purchases.request_review(shop, purchase)
+    return None
 
 
 def take_back(

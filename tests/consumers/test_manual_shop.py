@@ -187,16 +187,19 @@ class History:
     def buy_more(self, order=None, lines=None):
         order, key, lines = order or self.pick(bool)[0], next(self.keys), lines or self.basket(1)
         quoted = self.prices_of(lines)
+        has_debt = self.surplus_cents(order) < 0
         order.surcharges.append(key)
         self.rig.submit(changes.begin, key, order.key, added=lines)
         if self.dice.random() < 0.2:
             self.change_prices()
         self.rig.pay(key)
         if self.rig.state("changes", key) == "done":
+            assert not has_debt
             now = self.client.get_hold(order.id)
             self.add_lines(order, [it for it in now.lines if it.change == now.changes], quoted)
         else:
-            assert self.rig.payment(key) == "cancelled"
+            # An order with a debt takes no surcharge.
+            assert self.rig.payment(key) == (None if has_debt else "cancelled")
 
     def buy_the_same_again(self):
         order, line = self.pick(lambda it: it.item in ("coat", "scarf", "mug", "set"))

@@ -372,3 +372,15 @@ def test_books_agree_after_real_kills_of_the_shop_and_of_nodes(start_cluster, pr
             stock = rig.shop.client.availability(item, linearizable=True)
             assert (stock["sold"], stock["held"]) == (4, 0), item
         assert not rig.notes()
+
+
+def test_cancellation_refuses_the_key_of_another_request(shop):
+    for key in "ann", "bob":
+        shop.buy(key, mug=2)
+    changes.begin(shop.shop, "less", "bob", returns=[ONE_MUG])
+    for _ in range(2):
+        assert isinstance(returns.cancel(shop.shop, "stop", "ann"), Done)
+    for key in "stop", "less":
+        with pytest.raises(ValueError, match="another request"):
+            returns.cancel(shop.shop, key, "bob")
+    assert shop.packed() == [("mug", 1)]

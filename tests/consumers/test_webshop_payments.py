@@ -7,7 +7,7 @@ import random
 from unittest.mock import Mock, patch
 
 import pytest
-from holdfast import Client, Done, NotSold
+from holdfast import Client, Done, NotSold, Refused
 from servers import dev_node, wait_until
 from shop_rig import Rig
 from test_webshop import ONE_MUG, killed_at_each_step, shop
@@ -349,3 +349,13 @@ def test_parcel_after_an_earlier_one_has_only_the_paid_units(shop, is_returned_b
         take_one_back()
     expected = ([("mug", 2)], []) if is_returned_before else ([("mug", 1)], [("check", order.id)])
     assert (shop.packed(), shop.notes()) == expected
+
+
+def test_order_with_a_debt_takes_no_surcharge(shop):
+    shop.buy("ann", mug=1)
+    changes.begin(shop.shop, "before", "ann", added=[ONE_CAP])
+    shop.provider.set_chargeback("ann", 1000)
+    shop.pay("before")
+    assert isinstance(changes.begin(shop.shop, "after", "ann", added=[ONE_CAP]), Refused)
+    assert shop.payments() == {"ann": "paid", "before": "cancelled"}
+    assert shop.available("cap") == 9
