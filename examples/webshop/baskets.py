@@ -1,15 +1,24 @@
 """Reads the lines of a request. A malformed one is refused before it is stored or paid for."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast import Purchase
 
-QUANTITY_MAX = 2**53 - 1
+# Any price times this fits the database's integers.
+QUANTITY_MAX = 1_000_000
+# Holdfast's limits for a buyer or a reference, and for the time to pay.
+TEXT_BYTES_MAX = 128
+TIME_MS_MAX = 60 * 86_400_000
+
 # The members that choose the units of a line.
 CHOICES = {"quantity", "units", "region", "section", "category", "row", "adjacent"}
-LINE_MEMBERS = {"item", "from", "reference", *CHOICES}
+LINE_MEMBERS = {"item", "reference", *CHOICES}
+FROM_MEMBERS = {"from", "reference", "quantity", "region"}
 RETURN_MEMBERS = {"item", "hold", "quantity", "units", "after_shipment", "restock"}
+ORDER_MEMBERS = {"buyer", "ttl_ms", "lines", "reference", "replaces"}
+HOLD_MEMBERS = {"buyer", "ttl_ms", *LINE_MEMBERS}
+WAITING_MEMBERS = {"buyer", "ttl_ms", "item", "reference", "quantity", "region", "wait_ms"}
 
 BasketLine = Mapping[str, Any]
 
@@ -30,27 +39,61 @@ def units_of(line: BasketLine) -> int:
     return int(line.get("quantity", 1))
 
 
-def check_purchase(terms: Purchase) -> None:
+def check_purchase(terms: Purchase, pay_within_ms: int) -> None:
     """Raises `ValueError` for terms that the shop cannot price, or the client would never send."""
-    if not isinstance(terms.get("buyer"), str):
+    if "buyer" not in terms:
         raise ValueError("a purchase needs a `buyer`")
-    if ("item" in terms) == ("lines" in terms):
-        raise ValueError("a purchase needs either `item` or `lines`, and not both")
+    if not _is_valid("pay_within_ms", pay_within_ms):
+        raise ValueError(f"`pay_within_ms` cannot be {pay_within_ms!r}")
+    _check_either(terms, "item", "lines")
     if "item" in terms:
-        _check_quantity(terms)
+        _check_members(terms, WAITING_MEMBERS if "wait_ms" in terms else HOLD_MEMBERS)
     else:
-        check_lines(terms["lines"], LINE_MEMBERS)
+        _check_members(terms, ORDER_MEMBERS)
+        check_lines(terms["lines"])
 
 
-def check_lines(lines: Iterable[BasketLine], members: set[str]) -> None:
-    """Raises `ValueError` for a line with other members than these, or with a wrong quantity."""
+def check_lines(lines: Sequence[BasketLine]) -> None:
     for line in lines:
-        if unknown := line.keys() - members:
-            raise ValueError(f"a line cannot have {sorted(unknown)}: use {sorted(members)}")
-        _check_quantity(line)
+        _check_either(line, "item", "from")
+        _check_members(line, FROM_MEMBERS if "from" in line else LINE_MEMBERS)
 
 
-def _check_quantity(line: BasketLine) -> None:
-    quantity = line.get("quantity", 1)
-    if type(quantity) is not int or not 1 <= quantity <= QUANTITY_MAX:
-        raise ValueError(f"a quantity must be a whole number from 1: got {quantity!r}")
+def check_returns(returns: Sequence[BasketLine]) -> None:
+    for returned in returns:
+        _check_either(returned, "item", "hold")
+        _check_either(returned, "quantity", "units")
+        _check_members(returned, RETURN_MEMBERS)
+
+
+def _check_either(given: BasketLine, one: str, other: str) -> None:
+    if (one in given) == (other in given):
+        raise ValueError(f"{given!r} needs either `{one}` or `{other}`, and not both")
+
+
+def _check_members(given: BasketLine, members: set[str]) -> None:
+    for name, value in given.items():
+        if name not in members:
+            raise ValueError(f"{given!r} cannot have `{name}`: use {sorted(members)}")
+        if not _is_valid(name, value):
+            raise ValueError(f"`{name}` cannot be {value!r}")
+
+
+def _is_valid(name: str, value: object) -> bool:
+    if value is None:
+        return name in ("reference", "ttl_ms", "replaces")
+    if name == "quantity":
+        return type(value) is int and 1 <= value <= QUANTITY_MAX
+    if name in ("ttl_ms", "wait_ms", "pay_within_ms"):
+        return type(value) is int and 0 <= value <= TIME_MS_MAX
+    if name in ("adjacent", "after_shipment", "restock"):
+        return isinstance(value, bool)
+    if name == "lines":
+        return isinstance(value, list) and all(isinstance(line, dict) for line in value)
+    if name in ("from", "units"):
+        return isinstance(value, list) and len(value) > 0 and all(map(_is_text, value))
+    return _is_text(value)
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str) and 1 <= len(value.encode()) <= TEXT_BYTES_MAX

@@ -45,8 +45,8 @@ def begin(
     shop: Shop, key: str, purchase: str, returns: Sequence[Json] = (), added: Sequence[Json] = ()
 ) -> Result:
     """Stores a change with its surcharge, and begins it. The lists are those of `Client.change`."""
-    baskets.check_lines(returns, baskets.RETURN_MEMBERS)
-    baskets.check_lines(added, baskets.LINE_MEMBERS)
+    baskets.check_returns(returns)
+    baskets.check_lines(added)
     order = purchases.read_order(shop, purchase)
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "returns": returns, "added": added}):

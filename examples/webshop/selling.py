@@ -17,7 +17,9 @@ def begin(
     shop: Shop, key: str, terms: Purchase, pay_within_ms: int = PAY_WITHIN_MS
 ) -> Sold | NotSold | Pending:
     """Stores a purchase with today's prices, and begins its checkout. This is the button."""
-    baskets.check_purchase(terms)
+    baskets.check_purchase(terms, pay_within_ms)
+    if "item" in terms and not purchases.exists(shop, key):
+        waiting.check_item(shop, terms["item"])
     with shop.db.transaction():
         if shop.claim_key(key, terms):
             # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.

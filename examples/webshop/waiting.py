@@ -14,6 +14,12 @@ from .shop import Shop
 LASTING_REFUSALS = ("validation", "hold-shipped")
 
 
+def check_item(shop: Shop, item: str) -> None:
+    """Raises `ValueError` if Holdfast lacks the item, because its hold would get no verdict."""
+    if shop.client.get_item(item) is None:
+        raise ValueError(f"Holdfast has no item {item!r}")
+
+
 def known_order(shop: Shop, purchase: StoredPurchase) -> Hold | None:
     """Returns the order that a single hold has become, if Holdfast still has it.
 

@@ -178,8 +178,12 @@ def test_basket_that_raises_stops_no_other_purchase(shop, caplog):
 @pytest.mark.parametrize(
     ("key", "line"),
     [
-        *(("k", {"item": "mug", "quantity": it}) for it in ("2", 1.5, 0, -1, 2**60, True)),
+        *(("k", {"item": "mug", "quantity": it}) for it in ("2", 1.5, 0, -1, 2**53 - 1, True)),
         ("k", {"item": "mug", "qty": 2}),
+        ("k", {"item": "mug", "from": ["cap"]}),
+        ("k", {"item": "mug", "units": []}),
+        ("k", {"quantity": 1}),
+        *(("k", {"from": it}) for it in ("mug", [], [5])),
         *((key, ONE_MUG) for key in ("ü", '"k"', "", "k" * 101)),
     ],
 )
@@ -190,6 +194,34 @@ def test_malformed_request_is_neither_stored_nor_charged(shop, key, line):
     with pytest.raises(ValueError):
         changes.begin(shop.shop, key, "ann", added=[line])
     assert not shop.has_stored(key) and shop.payments() == {"ann": "paid"}
+
+
+@pytest.mark.parametrize(
+    "terms",
+    [
+        *({"lines": [ONE_MUG], name: 1000} for name in ("confirm", "wait_ms", "reference")),
+        *({"lines": [ONE_MUG], "buyer": it} for it in ("", "b" * 129, None)),
+        *({"lines": it} for it in (ONE_MUG, ["mug"], None)),
+        {"item": "mug", "qty": 3},
+        {"item": "mug", "from": ["cap"]},
+        {"item": "mug", "ttl_ms": "1000"},
+        {"item": "lamp", "wait_ms": 1000, "row": "A"},
+        {"item": "ghost"},
+    ],
+)
+def test_purchase_that_would_never_get_a_verdict_is_not_stored(shop, terms):
+    prices.set_price(shop.shop, "ghost", 5)
+    with pytest.raises(ValueError):
+        selling.begin(shop.shop, "bob", {"buyer": "bob"} | terms)
+    assert not shop.has_stored("bob") and not shop.payments()
+
+
+@pytest.mark.parametrize("returned", [{"item": "mug"}, {"quantity": 1}, ONE_MUG | {"restock": 0}])
+def test_malformed_return_takes_no_surcharge(shop, returned):
+    shop.buy("ann", mug=1)
+    with pytest.raises(ValueError):
+        changes.begin(shop.shop, "swap", "ann", returns=[returned], added=[{"item": "lamp"}])
+    assert not shop.has_stored("swap") and shop.payments() == {"ann": "paid"}
 
 
 def test_declined_change_keeps_no_price_for_later(shop):
