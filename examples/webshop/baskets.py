@@ -5,7 +5,7 @@ from typing import Any
 
 from holdfast import Purchase
 
-# Any price times this fits the database's integers.
+# A far larger quantity could make a surcharge overflow the database's integers.
 QUANTITY_MAX = 1_000_000
 # Holdfast's limits for a buyer or a reference, and for the time to pay.
 TEXT_BYTES_MAX = 128

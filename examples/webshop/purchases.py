@@ -130,6 +130,13 @@ def request_review(shop: Shop, key: str) -> None:
             shop.db.run(update, affected)
 
 
+def report_deleted_item(shop: Shop, item: str) -> None:
+    """Requests a review of the item's orders. No job finds those that have nothing to ship."""
+    query = "SELECT DISTINCT key FROM purchases JOIN lines USING (order_id) WHERE item = ?"
+    for key in shop.db.column(query, item):
+        request_review(shop, key)
+
+
 def finish_review(shop: Shop, purchase: StoredPurchase) -> None:
     """Ends the requests that `purchase` had when it was loaded."""
     update = "UPDATE purchases SET reviews_done = ? WHERE key = ?"

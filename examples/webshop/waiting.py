@@ -56,6 +56,9 @@ def exchange_for_order(shop: Shop, purchase: StoredPurchase, hold: Hold) -> Sold
     if result.reason in LASTING_REFUSALS:
         shop.tell_staff(purchase.key, f"{hold.id} cannot become an order. Ship it by hand.")
         return Sold(hold)
+    if result.reason == "item-paused":
+        advice = "Resume the item: until then, the sale can neither ship nor be cancelled."
+        shop.tell_staff(purchase.key, f"{hold.id} is paid, but {hold.item} is paused. {advice}")
     if result.reason == "key-voided":
         # The client has voided the key after a lost answer. A second key cannot make a second
         # order, because each attempt gives back all units of the hold.

@@ -302,6 +302,7 @@ def test_lamp_becomes_an_order_after_a_pause_and_a_voided_key(shop):
     assert isinstance(shop.client.confirm(hold.id, key="by-hand"), Done)
     shop.client.pause_item("lamp")
     assert jobs.on_payment(shop.shop, "bob").reason == "item-paused"
+    assert shop.notes() == [("check", "bob")]
     void = {"order": True, "buyer": "bob"}
     shop.client.request("POST", "/v1/receipts/bob%2Forder-1/void", void)
     shop.client.resume_item("lamp")
@@ -416,3 +417,16 @@ def test_cancellation_refuses_the_key_of_another_request(shop):
         with pytest.raises(ValueError, match="another request"):
             returns.cancel(shop.shop, key, "bob")
     assert shop.packed() == [("mug", 1)]
+
+
+def test_staff_learns_of_each_order_with_a_deleted_ticket(shop):
+    shop.client.put_item("show", {"total": 9, "ships": False})
+    prices.set_price(shop.shop, "show", 500)
+    shop.buy("ann", show=2)
+    shop.buy("bob", mug=1)
+    shop.settle()
+    shop.client.delete_item("show")
+    wait_until("it is erased", lambda: purchases.read_order(shop.shop, "ann").missing_lines)
+    purchases.report_deleted_item(shop.shop, "show")
+    shop.settle()
+    assert (shop.notes(), shop.net_cents("ann")) == ([("check", "ann")], 1000)
