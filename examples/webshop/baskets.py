@@ -1,5 +1,6 @@
 """Reads the lines of a request. A malformed one is refused before it is stored or paid for."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,6 +11,7 @@ QUANTITY_MAX = 1_000_000
 # Holdfast's limits for a buyer or a reference, and for the time to pay.
 TEXT_BYTES_MAX = 128
 TIME_MS_MAX = 60 * 86_400_000
+CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 # The members that choose the units of a line.
 CHOICES = {"quantity", "units", "region", "section", "category", "row", "adjacent"}
@@ -96,4 +98,6 @@ def _is_valid(name: str, value: object) -> bool:
 
 
 def _is_text(value: object) -> bool:
-    return isinstance(value, str) and 1 <= len(value.encode()) <= TEXT_BYTES_MAX
+    if not isinstance(value, str) or value != value.strip() or CONTROL_CHARACTER.search(value):
+        return False
+    return 1 <= len(value.encode()) <= TEXT_BYTES_MAX

@@ -19,7 +19,7 @@ def begin(
     """Stores a purchase with today's prices, and begins its checkout. This is the button."""
     baskets.check_purchase(terms, pay_within_ms)
     if "item" in terms and not purchases.exists(shop, key):
-        waiting.check_item(shop, terms["item"])
+        waiting.check_hold(shop, terms)
     with shop.db.transaction():
         if shop.claim_key(key, terms):
             # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.

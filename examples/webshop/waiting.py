@@ -5,7 +5,7 @@ So the shop exchanges the sold hold for an order of the same units. An exchange 
 which no other buyer can get them.
 """
 
-from holdfast import Held, Hold, Json, Pending, Refused, Sold
+from holdfast import Held, Hold, Json, Pending, Purchase, Refused, Sold
 
 from .purchases import StoredPurchase
 from .shop import Shop
@@ -14,10 +14,13 @@ from .shop import Shop
 LASTING_REFUSALS = ("validation", "hold-shipped")
 
 
-def check_item(shop: Shop, item: str) -> None:
-    """Raises `ValueError` if Holdfast lacks the item, because its hold would get no verdict."""
-    if shop.client.get_item(item) is None:
-        raise ValueError(f"Holdfast has no item {item!r}")
+def check_hold(shop: Shop, terms: Purchase) -> None:
+    """Raises `ValueError` for an unknown item or region, whose hold would never get a verdict."""
+    item = shop.client.get_item(terms["item"])
+    if item is None:
+        raise ValueError(f"Holdfast has no item {terms['item']!r}")
+    if "region" in terms and terms["region"] not in item.regions:
+        raise ValueError(f"the item {item.item!r} has no region {terms['region']!r}")
 
 
 def known_order(shop: Shop, purchase: StoredPurchase) -> Hold | None:

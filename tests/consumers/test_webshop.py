@@ -200,13 +200,14 @@ def test_malformed_request_is_neither_stored_nor_charged(shop, key, line):
     "terms",
     [
         *({"lines": [ONE_MUG], name: 1000} for name in ("confirm", "wait_ms", "reference")),
-        *({"lines": [ONE_MUG], "buyer": it} for it in ("", "b" * 129, None)),
+        *({"lines": [ONE_MUG], "buyer": it} for it in ("", "b" * 129, " b", "b\nb", None)),
         *({"lines": it} for it in (ONE_MUG, ["mug"], None)),
         {"item": "mug", "qty": 3},
         {"item": "mug", "from": ["cap"]},
         {"item": "mug", "ttl_ms": "1000"},
         {"item": "lamp", "wait_ms": 1000, "row": "A"},
         {"item": "ghost"},
+        {"item": "mug", "region": "mars"},
     ],
 )
 def test_purchase_that_would_never_get_a_verdict_is_not_stored(shop, terms):
