@@ -13,8 +13,9 @@ from . import lines, prices, purchases
 from .shop import Postponed, Shop
 
 DEBT_ADVICE = (
-    "The shop cannot collect a debt. Unless the provider gets the money back, the order keeps its "
-    "units from other buyers until you return them. The buyer can then order again."
+    "The shop cannot collect a debt. Until the provider has the money again, the order keeps its "
+    "units, and none is packed. Return the unpacked ones, with `after_shipment` if they count as "
+    "shipped. The buyer can then order again."
 )
 
 
