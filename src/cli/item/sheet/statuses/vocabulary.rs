@@ -8,10 +8,10 @@ const STATES: &str = "status state statut état etat estado stato artikelstatus 
     visibilità zichtbaarheid availability verfügbarkeit disponibilité lifecycle";
 /// Headers under which `yes` means that the product is for sale, and cells that say so.
 const SHOWN: &str = "active isactive enabled enable published publish visible live listed show \
-    shown display sellable saleable salable purchasable orderable for-sale for-order \
-    can-be-sold allow-purchase* aktiv aktiviert sichtbar veröffentlicht freigegeben freigabe anzeigen bestellbar verkäuflich actif \
-    activé publié affiché en-vente en-ligne activo publicado attivo pubblicato visibile actief \
-    zichtbaar gepubliceerd ativo aktywny";
+    shown display sellable saleable salable purchasable orderable for-sale for-order can-be-sold \
+    allow-purchase* aktiv aktiviert sichtbar veröffentlicht freigegeben freigabe anzeigen \
+    bestellbar verkäuflich actif activé publié affiché en-vente en-ligne activo publicado attivo \
+    pubblicato visibile actief zichtbaar gepubliceerd ativo aktywny";
 /// Like [`SHOWN`], but a number under such a header may be the stock of a location.
 const CHANNELS: &str = "online web webshop onlineshop shop";
 /// Like [`SHOWN`], but a number under such a header is a quantity.
