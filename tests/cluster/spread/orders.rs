@@ -149,6 +149,13 @@ pub(crate) async fn decision_is_unknown_until_its_line_has_it(fleet: &Fleet) {
 /// In a rush, each such loser fetched the rest from the bucket of the last one.
 pub(super) async fn order_above_the_whole_stock_moves_none(shop: Clerk<'_>) {
     let buyers = shop.spread("shoe", json!({"total": 4})).await;
+    // Until the donor has the acknowledgement, a survey cannot tell the whole stock, and pulls.
+    wait_for("the first transfer is acknowledged", SOON, async || {
+        let stock = shop.read("/v1/items/shoe/availability?detail=buckets").await;
+        let is_settled = each(&stock["buckets"], "in_transit_out") == json!([0, 0]);
+        if is_settled { Ok(()) } else { Err(stock.to_string()) }
+    })
+    .await;
     for buyer in buyers.iter().cycle().take(4) {
         says(shop.order("many", basket_of(buyer, "shoe=5")).await, "409 insufficient-stock");
         shop.audit_shows("shoe", "/buckets/1/available", 2).await;
