@@ -5,7 +5,6 @@ use super::carried::CarriedLine;
 use super::change::OrderChanges;
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::transitions::HoldRef;
-use crate::holds::item::StoredItem;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::summary::RecordSummary;
 use crate::shop::cart::{BundleLine, CartPart, LinePart, LineRef, line_key};
@@ -174,12 +173,9 @@ impl OrderRef<'_> {
     /// Returns whether this shard has all lines, and would have them for any buyer.
     pub(crate) fn is_local(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
-        let is_only_here = |item: &StoredItem| {
-            item.record.layout.iter().all(|bucket| bucket.shard == ledger.context.shard)
-        };
         ledger.keeps_tenants_whole()
             && record.parts.get().is_none_or(|cart| ledger.has_all_lines(&cart))
-            && ledger.items_of_local_lines(record).all(is_only_here)
+            && ledger.items_of_local_lines(record).all(|item| ledger.has_all_buckets(item))
     }
 
     /// Returns whether the order's own command decides a change or return for all its lines. Lines
