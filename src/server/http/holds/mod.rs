@@ -525,7 +525,7 @@ async fn page(
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = spread::shards_of(&item);
     let omits_old_sales = buyer.is_none()
-        && matches!(wanted, None | Some(HoldState::Sold | HoldState::Returned))
+        && lists_sales(wanted)
         && state.gateway.has_old_sales(&shards, name.borrowed());
     let listing = wanted.filter(|_| buyer.is_none()).map(|state| HoldListing {
         name: name.borrowed(),
@@ -568,6 +568,11 @@ async fn page(
         last_origin = Origin::default();
     }
     Ok((page, last_origin))
+}
+
+/// Returns whether a list of this state, or of all states, has sales. Those can leave memory.
+pub(crate) fn lists_sales(state: Option<HoldState>) -> bool {
+    matches!(state, None | Some(HoldState::Sold | HoldState::Returned))
 }
 
 /// Lets this node's replica, which has the deadlines of orders, catch up with a read of lines.

@@ -8,8 +8,8 @@ use holdfast_ledger::{HoldState, HoldView, OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::http::holds::NOTE_BYTES_MAX;
 use crate::http::holds::bodies::HoldBody;
+use crate::http::holds::{NOTE_BYTES_MAX, lists_sales};
 use crate::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
@@ -85,7 +85,7 @@ impl<'a> OrderFilter<'a> {
 
     /// Returns whether the list lacks paid orders once they have left memory.
     fn omits_old_sales(self) -> bool {
-        matches!(self, OrderFilter::Newest(None | Some(HoldState::Sold | HoldState::Returned)))
+        matches!(self, OrderFilter::Newest(state) if lists_sales(state))
     }
 }
 
