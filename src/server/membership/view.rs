@@ -9,8 +9,8 @@ use super::cluster_change::{ClusterChangeError, RuleViolation};
 use super::coordinator::{Coordinator, describe};
 use super::member_rpc::REPORT_TIMEOUT;
 use super::report::ClusterView;
-use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Statement, time_between};
+use crate::runtime::{self, Instant, time_between};
+use crate::shard::{Outcome, Statement};
 
 /// The time for which a transient violation is retried. It exceeds an election with default timers.
 const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);

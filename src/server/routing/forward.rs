@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::compact::{CompactReply, CompactStatement};
 use crate::peer::{Link, PeerError};
-use crate::runtime::{self, Instant};
-use crate::shard::{Consistency, Outcome, Reply, Statement, millis, time_between};
+use crate::runtime::{self, Instant, time_between};
+use crate::shard::{Consistency, Outcome, Reply, Statement, millis};
 use crate::trace::{Recorder, SpanTimings};
 
 /// The frame kind of forwarded statements.

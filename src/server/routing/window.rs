@@ -11,8 +11,8 @@ use holdfast_ledger::{NodeId, ShardId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::router::Router;
-use crate::runtime::{self, Instant};
-use crate::shard::{Consistency, Outcome, Statement, time_between};
+use crate::runtime::{self, Instant, time_between};
+use crate::shard::{Consistency, Outcome, Statement};
 
 impl Router {
     /// Waits until statements may be sent to `leader`. Keep the permit until they are answered.

@@ -1,7 +1,6 @@
 //! Tasks and timers: the runtime that a node shares with the client, and the parts that only a node
 //! needs.
 
-#[cfg(feature = "sim")]
 use std::time::Duration;
 
 pub use holdfast_client::runtime::*;
@@ -13,6 +12,11 @@ mod stopwatch;
 pub(crate) mod suspend;
 mod ticks;
 pub(crate) mod vital;
+
+/// Returns the time from `start` to `end`, or zero if `end` is earlier.
+pub fn time_between(start: Instant, end: Instant) -> Duration {
+    if end > start { end - start } else { Duration::ZERO }
+}
 
 /// Runs blocking work on a thread of its own, or inline in the simulator. The thread is detached:
 /// tokio's pool would make the process wait for a hung disk at its exit. Fails if the thread cannot

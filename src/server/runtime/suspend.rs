@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 
-use super::Instant;
+use super::{Instant, time_between};
 
 /// Growth below this many ns may be measurement noise. It counts once it accumulates.
 const NOISE_NS: i64 = 1_000_000;
@@ -48,8 +48,7 @@ pub(crate) fn since(from: Instant) -> Duration {
 /// Returns the age at `now` of a reading from `from`. Unlike [`elapsed`], it takes any `now`, and
 /// counts every suspension up to the present.
 pub(crate) fn age(from: Instant, now: Instant) -> Duration {
-    let awake = if now > from { now - from } else { Duration::ZERO };
-    awake + since(from)
+    time_between(from, now) + since(from)
 }
 
 /// The suspensions that this process has seen.

@@ -7,11 +7,6 @@ use holdfast_ledger::PauseReason;
 use super::request::{Outcome, Reply};
 use crate::runtime::{self, Instant};
 
-/// Returns the time from `start` to `end`, or zero if `end` is earlier.
-pub fn time_between(start: Instant, end: Instant) -> Duration {
-    if end > start { end - start } else { Duration::ZERO }
-}
-
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -7,10 +7,9 @@ use holdfast_ledger::{Answer, Refusal};
 use parking_lot::Mutex;
 
 use super::call::GateLane;
-use super::deadline::time_between;
 use super::request::Outcome;
 use super::status::{Histogram, Traffic};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, time_between};
 
 /// Histogram bounds for durations, in seconds.
 const SECONDS: [f64; 14] = [

@@ -32,7 +32,6 @@ mod unit_claims;
 pub use batcher::AgreedClock;
 pub(crate) use batcher::backlog;
 pub(crate) use call::Addressed;
-pub use deadline::time_between;
 pub(crate) use deadline::{is_expired, late_or_paused, millis};
 pub(crate) use fast_path::CountedKeys;
 pub use fence::FenceCause;

@@ -18,11 +18,10 @@ use super::call::{
     Addressed, CallBatch, CallTrace, GateLane, Inbox, QueuedStatement, ReplyAddress, ShardCall,
     StatementStage, StatementStages,
 };
-use super::deadline::time_between;
 use super::meter::{LaneLimits, Meter};
 use super::request::{Outcome, Reply};
 use crate::peer::Link;
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, time_between};
 
 /// The longest time for which the watchdog overlooks a timeout or a lost quorum.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(10);

@@ -18,8 +18,8 @@ use super::exchange::StockExchange;
 use super::waiters::{WaitStart, WaiterNotice};
 use crate::raft::PackedCommand;
 use crate::routing::{Routed, SpreadLayout, cause_of, is_dry, is_referred, item_of};
-use crate::runtime::{self, Instant};
-use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
+use crate::runtime::{self, Instant, time_between};
+use crate::shard::{Addressed, Outcome, Reply, Statement};
 use crate::trace::{Recorder, SpanStage};
 
 /// The bucket of a spread item that has refused a command for lack of stock.

@@ -15,8 +15,8 @@ use super::evidence::Evidence;
 use super::exchange::StockExchange;
 use super::waiters::{WaitStart, WaiterNotice};
 use crate::raft::PackedCommand;
-use crate::runtime::{self, Instant};
-use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
+use crate::runtime::{self, Instant, time_between};
+use crate::shard::{Addressed, Outcome, Reply, Statement};
 
 impl StockExchange {
     /// Replaces the refusal of a change whose line could not borrow in time by a retryable one.

@@ -7,8 +7,7 @@ use holdfast_ledger::{
 
 use super::exchange::StockExchange;
 use crate::routing::{BucketRequest, BucketResponse, SpreadLayout, WaitingUnits, item_of};
-use crate::runtime::{self, Instant};
-use crate::shard::time_between;
+use crate::runtime::{self, Instant, time_between};
 
 impl StockExchange {
     /// Reads an item's levels on one shard. Returns `None` unless this node may answer as leader.

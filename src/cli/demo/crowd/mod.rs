@@ -8,8 +8,7 @@ use holdfast_client::Client;
 use holdfast_client::api::Timestamp;
 use holdfast_ledger::shop::draw::Numbering;
 use holdfast_server::clock::WallClock;
-use holdfast_server::runtime::{now, sleep};
-use holdfast_server::shard::time_between;
+use holdfast_server::runtime::{now, sleep, time_between};
 use http::Method;
 use serde_json::{Value, json};
 

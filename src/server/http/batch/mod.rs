@@ -47,9 +47,9 @@ use super::route::Route;
 use super::state::HttpState;
 use crate::access::{InFlightPermit, Priority};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, time_between};
 use crate::service::{StockRequest, needs_parts};
-use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement, time_between};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// A longer response is streamed, which ends its connection. 1,000 usual carts of 32 lines fit.
 const WHOLE_BYTES_MAX: usize = 16 << 20;

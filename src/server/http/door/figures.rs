@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::runtime::{self, Instant};
-use crate::shard::{millis, time_between};
+use crate::runtime::{self, Instant, time_between};
+use crate::shard::millis;
 
 /// The figures of a node's doors.
 #[derive(Debug, Default)]

@@ -42,8 +42,7 @@ use self::overload::OverloadState;
 use self::triage::WorkKind;
 use self::window::{Started, Window};
 use super::server::poll_sockets;
-use crate::runtime::{self, Instant};
-use crate::shard::time_between;
+use crate::runtime::{self, Instant, time_between};
 
 /// The age of a turn from which new work waits in line. It exceeds the turns of a thousand busy
 /// connections, which therefore pay nothing for the door.

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::Instant;
-use crate::shard::time_between;
+use crate::runtime::{Instant, time_between};
 
 /// The delay that a thread below its capacity exceeds only for a moment.
 pub(super) const DELAY_TARGET: Duration = Duration::from_millis(100);

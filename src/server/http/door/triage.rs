@@ -21,8 +21,7 @@ use crate::http::request::HttpCall;
 use crate::http::request::fields::Fields;
 use crate::http::route::Route;
 use crate::http::state::HttpState;
-use crate::runtime::{self, Instant};
-use crate::shard::time_between;
+use crate::runtime::{self, Instant, time_between};
 
 /// The operations of a batch that cost as much as one single request.
 const OPERATIONS_PER_REQUEST: usize = 8;

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 
-use crate::runtime::Instant;
-use crate::shard::time_between;
+use crate::runtime::{Instant, time_between};
 
 /// The smallest window. A placement that starts among fewer shows the time without a queue.
 const WINDOW_MIN: u32 = 16;

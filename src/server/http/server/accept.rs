@@ -14,8 +14,7 @@ use tokio::net::TcpListener;
 use super::connections::Connections;
 use super::throttle::{FEW_CONNECTIONS, REVIEW_EVERY};
 use crate::http::door::Door;
-use crate::runtime::{self, Instant};
-use crate::shard::time_between;
+use crate::runtime::{self, Instant, time_between};
 
 /// The connections that one turn accepts of a crowd. An idle thread has very short turns.
 const ACCEPTS_PER_TURN: u32 = 64;

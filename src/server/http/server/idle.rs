@@ -10,8 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::activity::Activity;
-use crate::runtime::{self, Instant};
-use crate::shard::time_between;
+use crate::runtime::{self, Instant, time_between};
 
 /// A connection that was used more recently stays. Its next request may be on the way, and its
 /// caller would not know the outcome.

@@ -23,8 +23,7 @@ use super::throttle::BACKLOG_WAIT;
 use super::{ServerThread, raw_response};
 use crate::http::door::triage::shed_problem;
 use crate::http::door::{BarePlacement, Class, Door, Entrance};
-use crate::runtime::{self, Instant};
-use crate::shard::time_between;
+use crate::runtime::{self, Instant, time_between};
 use crate::tls::stream::{HANDSHAKE_RECORD, MaybeTls};
 
 /// The longest placement that is recognised on a bare socket. A longer one waits after its parsing.

@@ -7,9 +7,9 @@ use holdfast_ledger::{Answer, Command, HoldView, Refusal, Ship};
 
 use super::lines::{REPLY_MARGIN, settle_deadline};
 use super::pause;
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, time_between};
 use crate::service::gateway::Gateway;
-use crate::shard::{Consistency, Outcome, Reply, time_between};
+use crate::shard::{Consistency, Outcome, Reply};
 
 impl Gateway {
     /// Repeats a command while its reply asks for the order's lines. A shipment or a change

@@ -14,9 +14,9 @@ use holdfast_ledger::{
 };
 
 use crate::raft::PackedCommand;
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, time_between};
 use crate::service::gateway::{Gateway, Origin};
-use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement, time_between};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// The first version with carts.
 const CARTS_SINCE: SchemaVersion = SchemaVersion::FIFTH;

@@ -7,8 +7,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::Instant;
-use crate::shard::deadline::time_between;
+use crate::runtime::{Instant, time_between};
 
 /// The longest wait for a commit that does not count. It is short enough for a shed caller to retry
 /// before its deadline.

@@ -25,8 +25,7 @@ use socket2::SockRef;
 use self::filter::SynFilter;
 use self::review::{NewConnections, Review};
 use super::connections::Connections;
-use crate::runtime::Instant;
-use crate::shard::time_between;
+use crate::runtime::{Instant, time_between};
 
 /// Fewer callers than this limit their own attempts. They are all accepted at once, and begin no
 /// flood, even if their large orders make the turns long.
