@@ -16,6 +16,7 @@
 //!
 //! A bucket that has lent units is not owed them again, so the last rule counts all units that a
 //! bucket has ever received. Only after a change of quotas does it count the units that are there.
+//! It then spares a donor at which buyers wait: each unit that they pulled would go straight back.
 //!
 //! # Why stock comes to rest
 //!
@@ -38,6 +39,8 @@ pub(super) struct PlannedMove<'a> {
     pub(super) donor: &'a Level,
     pub(super) receiver: &'a Level,
     pub(super) quantity: u64,
+    /// Whether the move must not be made while buyers wait at the donor.
+    pub(super) yields_to_waiters: bool,
 }
 
 /// An item's stock, as one node's replicas show it. The levels may lag; the ledgers check again.
@@ -127,7 +130,8 @@ impl<'a> StockMap<'a> {
         receivers.into_iter().find_map(|(lack, receiver)| {
             donors.iter().find_map(|(surplus, donor)| {
                 let units = lack.min(*surplus).min(free_for(donor, receiver.region));
-                self.parcel(donor, receiver, units)
+                let planned = self.parcel(donor, receiver, units)?;
+                Some(PlannedMove { yields_to_waiters: self.home.has_moved_quotas, ..planned })
             })
         })
     }
@@ -136,7 +140,7 @@ impl<'a> StockMap<'a> {
     fn parcel(self, donor: &'a Level, receiver: &'a Level, units: u64) -> Option<PlannedMove<'a>> {
         let quantity = units.min(self.bound.saturating_sub(donor.in_transit));
         let is_move = quantity > 0 && donor.bucket != receiver.bucket;
-        is_move.then_some(PlannedMove { donor, receiver, quantity })
+        is_move.then_some(PlannedMove { donor, receiver, quantity, yields_to_waiters: false })
     }
 
     /// Returns the part of a region's floor that is neither taken, nor protected, nor on its way.

@@ -95,7 +95,7 @@ impl LevelSurvey {
         let on_the_way = |one: &Level| {
             pair_of(one, own.bucket).sent.saturating_sub(pair_of(own, one.bucket).accepted)
         };
-        let waits = |one: &Level| self.waiting.iter().any(|other| other.bucket == one.bucket);
+        let waits = |one: &Level| self.has_waiters(one.bucket);
         let mut donors: Vec<&Level> = self
             .levels
             .iter()
@@ -106,6 +106,10 @@ impl LevelSurvey {
         });
         donors.truncate(at_most);
         donors
+    }
+
+    pub(super) fn has_waiters(&self, bucket: BucketId) -> bool {
+        self.waiting.iter().any(|waiting| waiting.bucket == bucket)
     }
 
     /// Returns [`LevelSurvey::left_for`] without the free units of `own`.

@@ -27,7 +27,8 @@ const SENDS_PER_TURN: usize = 32;
 pub(crate) enum Spreading {
     /// Nothing can move until a bucket or the item changes.
     Done,
-    /// More must move, but a step failed, or a shard is silent or lacks the item's last change.
+    /// More must move, but a step failed, buyers wait at the donor, or a shard is silent or lacks
+    /// the item's last change.
     Unfinished,
 }
 
@@ -69,13 +70,17 @@ impl StockExchange {
                 let place = known.item.buckets.iter().find(|place| place.bucket == bucket);
                 place.is_some_and(|it| !behind.contains(&it.shard) && !silent.contains(&it.shard))
             };
-            let Some(PlannedMove { donor, receiver, quantity }) = map.next_move(is_usable) else {
+            let Some(planned) = map.next_move(is_usable) else {
                 let is_blocked = !silent.is_empty() && map.next_move(|_| true).is_some();
                 if is_blocked || !behind.is_empty() {
                     return Spreading::Unfinished;
                 }
                 return self.report_quotas_met(&known, &levels).await;
             };
+            let PlannedMove { donor, receiver, quantity, yields_to_waiters } = planned;
+            if yields_to_waiters && self.has_waiters(&known.item, donor.bucket).await {
+                break;
+            }
             if !self.push(&known.item, donor, receiver.bucket, quantity).await {
                 break;
             }
@@ -101,6 +106,14 @@ impl StockExchange {
             found.levels.extend(levels.buckets);
         }
         found
+    }
+
+    /// Asks a bucket's leader whether buyers wait there for stock.
+    async fn has_waiters(&self, item: &ItemView, bucket: BucketId) -> bool {
+        let place = item.buckets.iter().find(|place| place.bucket == bucket);
+        let shards = Vec::from_iter(place.map(|place| place.shard));
+        let item = ItemRef { home: item.home, item: item.number };
+        self.read_levels(item, shards, self.step_deadline()).await.has_waiters(bucket)
     }
 
     /// Ends the distribution after a change of quotas, unless further units may yet become spare.

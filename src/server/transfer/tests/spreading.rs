@@ -106,6 +106,36 @@ fn moved_quota_reaches_any_bucket_however_often_it_moves() {
     });
 }
 
+/// The quota took back each parcel that a large order had pulled, so the order was never served.
+#[test]
+fn moved_quota_leaves_a_donor_the_units_for_which_its_buyers_wait() {
+    run(async {
+        let node = Node::start().await;
+        node.come_to_rest().await;
+        node.set_regions([(20, 0), (80, 0)]).await;
+        node.update_copy().await;
+        let buyers = [FIRST, SECOND].map(|bucket| node.wait(bucket, 35));
+        assert_eq!(node.distribute().await, Spreading::Unfinished);
+        assert_eq!(node.free(), [30, 30, 40]);
+        drop(buyers);
+        node.come_to_rest().await;
+        assert_eq!(node.free(), [10, 10, 80]);
+    });
+}
+
+#[test]
+fn floor_is_filled_although_buyers_wait_at_the_donors() {
+    run(async {
+        let node = Node::start().await;
+        node.come_to_rest().await;
+        node.set_regions([(20, 0), (80, 60)]).await;
+        node.update_copy().await;
+        let _buyers = [FIRST, SECOND].map(|bucket| node.wait(bucket, 35));
+        assert_eq!(node.distribute().await, Spreading::Unfinished);
+        assert_eq!(node.free(), [20, 20, 60]);
+    });
+}
+
 /// The first bucket later took its floor from the second, and the region stayed below its quota.
 #[test]
 fn second_bucket_gets_its_quota_only_after_the_first_has_the_floor() {
