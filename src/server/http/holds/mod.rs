@@ -570,7 +570,7 @@ async fn page(
     Ok((page, last_origin))
 }
 
-/// Returns whether a list of this state, or of all states, has sales. Those can leave memory.
+/// Returns whether a list of this state, or of all states, has sales, which can leave memory.
 pub(crate) fn lists_sales(state: Option<HoldState>) -> bool {
     matches!(state, None | Some(HoldState::Sold | HoldState::Returned))
 }
