@@ -31,6 +31,9 @@ async fn sell(fleet: &Fleet) {
 }
 
 /// Sells, and waits until every running node has purged those entries.
+///
+/// The last entry may only advance time, like the mark of a comparison. No checkpoint is made for
+/// such an entry alone, so further holds follow it.
 async fn sell_past_a_purge(fleet: &Fleet) {
     sell(fleet).await;
     for shard in fleet.view(fleet.running()[0]).await.expect("a view").shards {
@@ -38,7 +41,12 @@ async fn sell_past_a_purge(fleet: &Fleet) {
         for id in fleet.running() {
             wait_for("a purge", SOON, async || {
                 let purged = fleet.metrics(id).await.sum("holdfast_shard_purged_index", &[&label]);
-                if purged >= shard.applied as f64 { Ok(()) } else { Err(format!("{purged}")) }
+                if purged >= shard.applied as f64 {
+                    return Ok(());
+                }
+                let key = rand::random::<u64>().to_string();
+                fleet.place(id, "ticket", &key, &json!({"quantity": 1})).await;
+                Err(format!("node {id} has purged {purged} of {} in {label}", shard.applied))
             })
             .await;
         }

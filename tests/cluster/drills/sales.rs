@@ -77,6 +77,8 @@ async fn events_that_are_gone_stop_the_first_run_and_a_later_one_until_the_gap_i
     }
     let applied = fleet.view(1).await.expect("a view").shards[0].applied as f64;
     wait_for("the events are written, and the oldest deleted", SOON, async || {
+        // The last entry may only advance time, and then causes no checkpoint by itself.
+        fleet.order("POST", "/admin/v1/shards/0/checkpoint", &json!({})).await;
         let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
         let read = fleet.read(1, &format!("/v1/events?limit=1&after={cursor}")).await;
         (purged >= applied && read.status == 410).then_some(()).ok_or(read.text)
