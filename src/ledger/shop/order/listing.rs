@@ -12,7 +12,7 @@ use crate::holds::slot::HoldSlot;
 use crate::{HoldState, Ledger, RecordAddress};
 
 /// The most orders that one page reads, whatever their state.
-pub const SCANNED_ORDERS_MAX: usize = 50_000;
+pub(crate) const SCANNED_ORDERS_MAX: usize = 50_000;
 /// The records that one step reads. The shard waits for the step.
 const STEP_RECORDS: usize = 512;
 /// About the records that the bisection of a large slot reads.

@@ -50,7 +50,7 @@ pub(crate) mod distant;
 pub(crate) mod erased;
 pub(crate) mod handover;
 mod late;
-mod listing;
+pub(crate) mod listing;
 mod locations;
 mod lost_change;
 pub(crate) mod payment;
@@ -65,7 +65,7 @@ pub(crate) mod unshipped;
 
 pub use self::book::OrderBook;
 pub use self::carried::Carried;
-pub use self::listing::{OrderScan, SCANNED_ORDERS_MAX};
+pub use self::listing::OrderScan;
 pub use self::locations::LOCATIONS_MAX;
 pub use self::lost_change::ChangeObstacle;
 pub use self::payment::PAYMENT_MS_MAX;

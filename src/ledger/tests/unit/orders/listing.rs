@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use super::*;
-use crate::shop::order::{FoundOrders, OrderPosition, OrderScan, SCANNED_ORDERS_MAX};
+use crate::shop::order::listing::SCANNED_ORDERS_MAX;
+use crate::shop::order::{FoundOrders, OrderPosition, OrderScan};
 use crate::tests::read_counter::records_read_by;
 
 const FILTERS: [Option<HoldState>; 6] =
