@@ -10,7 +10,7 @@ use super::reader::{BucketNote, EntryEvents, HoldNote};
 use super::{EventFilter, EventKind, EventKinds};
 use crate::format::page::varint::{VarintReader, put_bytes};
 use crate::shop::shelf::signed;
-use crate::{BucketId, HoldView, ItemName, ItemNumber, ItemRef, ItemView, UnixMs};
+use crate::{BucketId, HoldView, ItemName, ItemNumber, ItemView, UnixMs};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StockMovement {
@@ -135,10 +135,7 @@ impl EntryEvents<'_> {
             movements.push(StockMovement { units, hold, ..self.movement(bucket, kind) });
         }
         let own = bucket.key.item_ref();
-        let is_revised = self
-            .items
-            .iter()
-            .any(|(_, item)| ItemRef { home: item.home, item: item.number } == own);
+        let is_revised = self.items.iter().any(|(_, item)| item.item_ref() == own);
         if bucket.figures.is_some() && (holds.is_empty() || is_revised) {
             movements.push(self.movement(bucket, MovementKind::Unknown));
         }

@@ -26,7 +26,7 @@ pub(crate) struct SpreadLayout {
 
 impl SpreadLayout {
     pub(crate) fn item(&self) -> ItemRef {
-        ItemRef { home: self.view.home, item: self.view.number }
+        self.view.item_ref()
     }
 
     /// Returns the item as it was read.
@@ -40,7 +40,7 @@ impl SpreadLayout {
     }
 
     pub(crate) fn place_of(&self, bucket: BucketId) -> Option<BucketPlacement> {
-        self.view.buckets.iter().find(|place| place.bucket == bucket).copied()
+        self.view.place_of(bucket)
     }
 
     pub(crate) fn region_of(&self, bucket: BucketId) -> Option<RegionOrdinal> {
@@ -52,7 +52,7 @@ impl SpreadLayout {
     }
 
     pub(crate) fn bucket(&self, bucket: BucketId) -> BucketRef {
-        BucketRef { home: self.view.home, item: self.view.number, bucket }
+        self.view.bucket_ref(bucket)
     }
 
     /// Returns the distinct shards of the item's buckets, home shard first.
@@ -130,7 +130,7 @@ impl Directory {
         if view.buckets.len() <= 1 {
             return self.forget(name, view.number.0);
         }
-        let item = ItemRef { home: view.home, item: view.number };
+        let item = view.item_ref();
         let is_newer = |known: &Layouts| {
             known.by_number.get(&item).is_none_or(|old| old.view.revision < view.revision)
         };

@@ -85,7 +85,7 @@ impl StockExchange {
 
     /// Reads every bucket once.
     async fn round(&self, view: &ItemView, region: RegionOrdinal, deadline: Instant) -> Round {
-        let item = ItemRef { home: view.home, item: view.number };
+        let item = view.item_ref();
         let mut shards: Vec<ShardId> = view.buckets.iter().map(|place| place.shard).collect();
         shards.push(view.home_shard());
         shards.sort_unstable();

@@ -67,7 +67,7 @@ impl StockExchange {
             let bound = self.bound(known.item.total, 0);
             let map = StockMap { home: &known, levels: &levels, bound };
             let is_usable = |bucket: BucketId| {
-                let place = known.item.buckets.iter().find(|place| place.bucket == bucket);
+                let place = known.item.place_of(bucket);
                 place.is_some_and(|it| !behind.contains(&it.shard) && !silent.contains(&it.shard))
             };
             let Some(planned) = map.next_move(is_usable) else {
@@ -89,7 +89,7 @@ impl StockExchange {
     }
 
     fn replica_levels(&self, item: &ItemView) -> ReplicaLevels {
-        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        let query = Query::Levels(item.item_ref());
         let has_bucket = |shard| item.buckets.iter().any(|place| place.shard == shard);
         let mut found = ReplicaLevels::default();
         for handle in self.router.shards().iter().filter(|handle| has_bucket(handle.shard())) {
@@ -110,10 +110,8 @@ impl StockExchange {
 
     /// Asks a bucket's leader whether buyers wait there for stock.
     async fn has_waiters(&self, item: &ItemView, bucket: BucketId) -> bool {
-        let place = item.buckets.iter().find(|place| place.bucket == bucket);
-        let shards = Vec::from_iter(place.map(|place| place.shard));
-        let item = ItemRef { home: item.home, item: item.number };
-        self.read_levels(item, shards, self.step_deadline()).await.has_waiters(bucket)
+        let shards = Vec::from_iter(item.place_of(bucket).map(|place| place.shard));
+        self.read_levels(item.item_ref(), shards, self.step_deadline()).await.has_waiters(bucket)
     }
 
     /// Ends the distribution after a change of quotas, unless further units may yet become spare.
@@ -123,10 +121,7 @@ impl StockExchange {
         if !known.has_moved_quotas || !is_at_rest {
             return Spreading::Done;
         }
-        let met = QuotasMet {
-            item: ItemRef { home: item.home, item: item.number },
-            revision: item.revision,
-        };
+        let met = QuotasMet { item: item.item_ref(), revision: item.revision };
         match self.execute(item.home_shard(), Command::QuotasMet(met)).await {
             Some(Answer::Noted) => Spreading::Done,
             Some(_) | None => Spreading::Unfinished,
@@ -148,11 +143,10 @@ impl StockExchange {
 
     /// Transfers stock between two buckets, whoever leads them. Returns whether it was accepted.
     async fn push(&self, item: &ItemView, donor: &Level, to: BucketId, quantity: u64) -> bool {
-        let place_of = |bucket| item.buckets.iter().find(|place| place.bucket == bucket);
-        let (Some(source), Some(target)) = (place_of(donor.bucket), place_of(to)) else {
+        let (Some(source), Some(target)) = (item.place_of(donor.bucket), item.place_of(to)) else {
             return false;
         };
-        let from = BucketRef { home: item.home, item: item.number, bucket: donor.bucket };
+        let from = item.bucket_ref(donor.bucket);
         let pair = pair_of(donor, to);
         let send = SendStock {
             from,
@@ -169,7 +163,7 @@ impl StockExchange {
         if same_shard {
             return true;
         }
-        let receiver = BucketRef { bucket: to, ..from };
+        let receiver = item.bucket_ref(to);
         let accept = AcceptStock { to: receiver, from: donor.bucket, sent, floor_sent };
         let answer = self.execute(target.shard, Command::AcceptStock(accept)).await;
         let Some(Answer::Accepted { accepted }) = answer else { return false };

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::holds::key::hashes::{owner_position, seed_of};
 use crate::{
-    BucketId, Definition, ItemName, ItemNumber, LowerBegin, Mode, RegionOrdinal, RegionPlan,
-    SchemaVersion, ShardId, ShelfFigures, UnixMs,
+    BucketId, BucketRef, Definition, ItemName, ItemNumber, ItemRef, LowerBegin, Mode,
+    RegionOrdinal, RegionPlan, SchemaVersion, ShardId, ShelfFigures, UnixMs,
 };
 
 /// An item as its callers see it.
@@ -55,7 +55,25 @@ pub struct ItemView {
 impl ItemView {
     /// Returns the shard that has the item's total and its bucket 0.
     pub fn home_shard(&self) -> ShardId {
-        self.buckets.iter().find(|it| it.bucket == BucketId(0)).map_or(self.home, |it| it.shard)
+        self.place_of(BucketId(0)).map_or(self.home, |it| it.shard)
+    }
+
+    /// Returns the item's identity. It stays the same when a regroup moves the item.
+    #[doc(hidden)]
+    pub fn item_ref(&self) -> ItemRef {
+        ItemRef { home: self.home, item: self.number }
+    }
+
+    /// Returns the identity of one of the item's buckets.
+    #[doc(hidden)]
+    pub fn bucket_ref(&self, bucket: BucketId) -> BucketRef {
+        BucketRef { home: self.home, item: self.number, bucket }
+    }
+
+    /// Returns a bucket's shard and region, or `None` if the item has no such bucket.
+    #[doc(hidden)]
+    pub fn place_of(&self, bucket: BucketId) -> Option<BucketPlacement> {
+        self.buckets.iter().find(|place| place.bucket == bucket).copied()
     }
 
     /// Returns the bucket that owns the buyer, or the key if there is no buyer. Uses the default

@@ -71,7 +71,7 @@ impl Fold {
             return assert!(self.items.is_empty());
         };
         assert_eq!(self.items[&name()], (item.revision, item.total, item.mode));
-        for bucket in ledger.buckets_of(ItemRef { home: item.home, item: item.number }) {
+        for bucket in ledger.buckets_of(item.item_ref()) {
             let stock = &bucket.stock;
             assert_eq!(self.stock[&bucket.key], [stock.available(), stock.held(), stock.sold()]);
         }

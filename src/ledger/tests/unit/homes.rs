@@ -65,7 +65,7 @@ impl HomeShop {
         let shards = [("default".into(), vec![self.home(name).context.shard, ShardId(2)])].into();
         let created = self.grant(name, Command::DefineSpread(DefineSpread { define, shards }));
         let Answer::Item { item, .. } = created else { panic!("{created:?}") };
-        let item = ItemRef { home: item.home, item: item.number };
+        let item = item.item_ref();
         self.update_copy(name, item);
         item
     }

@@ -6,8 +6,8 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::{
-    Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, LOCAL_REGIONS_RULE, Level,
-    Levels, Query, Refusal, RegionOrdinal, RegionPlan, SetLayout, ShardId,
+    Answer, BucketId, Command, Found, ItemName, ItemView, LOCAL_REGIONS_RULE, Level, Levels, Query,
+    Refusal, RegionOrdinal, RegionPlan, SetLayout, ShardId,
 };
 use utoipa::openapi::Required;
 
@@ -30,7 +30,7 @@ pub(super) async fn read_levels(
     item: &ItemView,
     consistency: Consistency,
 ) -> Result<Vec<Levels>, HttpError> {
-    let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+    let query = Query::Levels(item.item_ref());
     let mut levels = Vec::new();
     for found in state.find_all(call, &shards_of(item), &query, consistency).await? {
         let Found::Levels(one) = found else { return Err(HttpError::unexpected(&found)) };

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::{
-    AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
+    AcceptStock, Adjust, Answer, BucketId, Change, Command, SendStock, SettleStock,
 };
 use utoipa::openapi::Required;
 
@@ -59,13 +59,12 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let current = ItemLevels::read(state, call, &name, Consistency::Leader).await?;
     seats::require_counted(state, &current.item)?;
     let place = |bucket: BucketId, field: &str| {
-        let found = current.item.buckets.iter().find(|place| place.bucket == bucket).copied();
         let rule = format!("must be one of the item's {} buckets", current.item.buckets.len());
-        found.ok_or_else(|| HttpError::invalid(field, rule))
+        current.item.place_of(bucket).ok_or_else(|| HttpError::invalid(field, rule))
     };
     let donor = place(from, "from")?;
     let receiver = place(to, "to")?;
-    let of = |bucket| BucketRef { home: current.item.home, item: current.item.number, bucket };
+    let of = |bucket| current.item.bucket_ref(bucket);
     // Accepted units no longer count against the transit limit.
     let accepted = current.level(to).and_then(|level| {
         level.pairs.iter().find(|pair| pair.peer == from).map(|pair| pair.accepted)

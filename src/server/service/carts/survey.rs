@@ -1,7 +1,7 @@
 //! Finds the buckets of a cart's lines, and the lines that need a probe.
 
 use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartSurvey, LineSite};
-use holdfast_ledger::{Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId};
+use holdfast_ledger::{Answer, Found, Ledger, Place, Precheck, Query, Refusal, ShardId};
 
 use super::CartError;
 use crate::runtime::Instant;
@@ -116,7 +116,7 @@ impl Gateway {
             // The bucket may not be open yet.
             return Ok(Err(Refusal::NotOwner));
         }
-        let bucket = BucketRef { home: item.home, item: item.number, bucket: owner.bucket };
+        let bucket = item.bucket_ref(owner.bucket);
         let site = LineSite { shard: owner.shard, bucket };
         Ok(Ok(FoundSite { site, life_ms: item.definition.rules.lifetime_ms_max }))
     }

@@ -1,8 +1,8 @@
 //! Deletes an item. A spread item is first paused on all its shards.
 
 use holdfast_ledger::{
-    Answer, Command, Delete, DeleteAtRevision, ItemName, ItemNumber, ItemRef, ItemView, Query,
-    Refusal, Retire,
+    Answer, Command, Delete, DeleteAtRevision, ItemName, ItemNumber, ItemView, Query, Refusal,
+    Retire,
 };
 
 use super::{ItemError, ItemSteps};
@@ -85,7 +85,7 @@ impl ItemSteps<'_> {
     /// Returns whether every shard has erased a deleted item. Until then a node with the old
     /// layout routes the keys of a new item of that name to the old item's receipts.
     async fn is_erased_everywhere(&self, item: &ItemView) -> bool {
-        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        let query = Query::Levels(item.item_ref());
         self.read_shards(item, query).await.is_ok_and(|all| all.is_empty())
     }
 }

@@ -1,7 +1,7 @@
 //! The steps around a protected delivery (`ledger/command/protect.rs`).
 
 use holdfast_ledger::{
-    BucketId, Found, ItemRef, ItemView, Level, Protection, Query, RegionOrdinal, ShardId,
+    BucketId, Found, ItemView, Level, Protection, Query, RegionOrdinal, ShardId,
 };
 
 use super::{ItemError, ItemSteps, found_in};
@@ -49,7 +49,7 @@ impl ItemSteps<'_> {
         shard: ShardId,
         bucket: BucketId,
     ) -> Result<Option<Level>, ItemError> {
-        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        let query = Query::Levels(item.item_ref());
         let request = self.request(Statement::query(query, Some(shard)), Hop::Forward);
         let Some(Found::Levels(levels)) = found_in(self.node.ask(request).await)? else {
             return Ok(None);

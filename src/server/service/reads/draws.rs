@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use holdfast_ledger::shop::draw::{DrawKey, DrawRef, ItemUse};
-use holdfast_ledger::{ItemRef, ItemView, NameRef, Query, ShardId};
+use holdfast_ledger::{ItemView, NameRef, Query, ShardId};
 
 use super::items::shards_of;
 use crate::runtime::Instant;
@@ -58,7 +58,7 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<Option<Vec<ItemUse>>, FailedReply> {
         let shards = shards_of(item);
-        let at = ItemRef { home: item.home, item: item.number };
+        let at = item.item_ref();
         let catch_up = |shard| self.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
         let caught_up = join_all(shards.iter().copied().map(catch_up)).await;
         let mut uses = Vec::with_capacity(shards.len());

@@ -5,8 +5,8 @@
 
 use holdfast_ledger::shop::seats::UnitChoice;
 use holdfast_ledger::{
-    Attainable, CommitPoint, Confirm, Found, GivenBack, HoldView, ItemRef, NameRef, PlaceOptions,
-    PlaceRef, Query, ShardId,
+    Attainable, CommitPoint, Confirm, Found, GivenBack, HoldView, NameRef, PlaceOptions, PlaceRef,
+    Query, ShardId,
 };
 
 use super::items::shards_of;
@@ -165,7 +165,7 @@ impl Gateway {
         let Found::Item(item) = self.find_local(home, &Query::Item(name.owned()))? else {
             return None;
         };
-        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        let query = Query::Levels(item.item_ref());
         let mut buckets = Vec::new();
         for shard in shards_of(&item) {
             if let Some(Found::Levels(levels)) = self.find_local(shard, &query) {

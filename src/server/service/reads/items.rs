@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::BundlePart;
 use holdfast_ledger::{
-    AdjustmentView, Availability, BucketId, BucketRef, Found, ItemRef, ItemView, Ledger, Levels,
-    NameRef, Query, RegionInfo, ShardId, SoldOutStep, UnixMs, WaitingTotals,
+    AdjustmentView, Availability, BucketId, BucketRef, Found, ItemView, Ledger, Levels, NameRef,
+    Query, RegionInfo, ShardId, SoldOutStep, UnixMs, WaitingTotals,
 };
 
 use super::history::failure;
@@ -48,7 +48,7 @@ impl Gateway {
 
     /// Returns the levels of an item's buckets in each replica that has them.
     pub(crate) fn local_levels(&self, item: &ItemView) -> Vec<Levels> {
-        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        let query = Query::Levels(item.item_ref());
         let read = |shard| {
             let found = self.find_local(shard, &query);
             if let Some(Found::Levels(levels)) = found { Some(*levels) } else { None }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_ledger::format::codec;
-use holdfast_ledger::{Found, ItemRef, Levels, Query};
+use holdfast_ledger::{Found, Levels, Query};
 
 use super::*;
 use crate::peer::{Conversation, ReplyTo};
@@ -45,7 +45,7 @@ async fn create_levels(three: &Three) -> Levels {
     let applied = apply_on(leader, &Command::DefineSpread(DefineSpread { define, shards })).await;
     let Answer::Item { item, .. } = &applied.answers[0] else { panic!("no item") };
     three.agreed().await;
-    let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+    let query = Query::Levels(item.item_ref());
     let found = leader.replica().read().ledger.run_query(&query);
     let Found::Levels(levels) = found else { panic!("{found:?}") };
     *levels

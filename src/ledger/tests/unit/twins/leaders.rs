@@ -74,7 +74,7 @@ impl Market {
 
     /// Brings all copies of an item up to date.
     pub(super) fn configure_copies(&mut self, view: &ItemView) {
-        let item = ItemRef { home: view.home, item: view.number };
+        let item = view.item_ref();
         for shard in view.copies.iter().map(|copy| copy.shard) {
             let configure =
                 self.ledger(view.home_shard()).desired_copy(item, shard).expect("a copy");
@@ -115,7 +115,7 @@ impl Market {
         quantity: u64,
         key: Option<String>,
     ) {
-        let from = BucketRef { home: item.home, item: item.number, bucket: donor.bucket };
+        let from = item.bucket_ref(donor.bucket);
         let Some(bucket) = self.ledger(donor.shard).buckets.get(&from) else { return };
         let (to, same_region) = (receiver.bucket, donor.region == receiver.region);
         let if_sent = bucket.stock.pair(to).sent;

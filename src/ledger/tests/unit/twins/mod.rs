@@ -210,7 +210,7 @@ fn leftover_copy_does_not_regain_its_name_at_a_load() {
         market.configure_copies(&item);
         let answer = market.at_home(Goods::Spread, Command::DeleteCommit(delete));
         assert_eq!(answer, Answer::Retired { item: item.number });
-        deleted.push((item.copies[0].shard, ItemRef { home: item.home, item: item.number }));
+        deleted.push((item.copies[0].shard, item.item_ref()));
     }
     let (shard, item) = deleted[1];
     market.send(shard, Command::EraseCopy(EraseCopy { item }));

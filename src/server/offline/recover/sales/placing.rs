@@ -123,6 +123,6 @@ impl<'a> SalePlacer<'a> {
         let bucket = view.owner(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key);
         let region = scope.region.as_deref().unwrap_or_default();
         let bucket = bucket.ok_or_else(|| format!("the item has no region {region:?}"))?;
-        Ok((ItemRef { home: view.home, item: view.number }, bucket))
+        Ok((view.item_ref(), bucket))
     }
 }

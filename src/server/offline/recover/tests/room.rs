@@ -42,7 +42,7 @@ fn regional(version: SchemaVersion, plans: &[(&str, u64, u64)]) -> Shop {
     let define = Define { name: item(CAMERA), total, regions, definition, if_revision: None };
     let answer = shop.send(CAMERA, Command::DefineSpread(DefineSpread { define, shards }));
     let Answer::Item { item, .. } = answer else { panic!("{answer:?}") };
-    gather(&mut shop.0, ItemRef { home: item.home, item: item.number }, &quotas);
+    gather(&mut shop.0, item.item_ref(), &quotas);
     shop
 }
 
