@@ -59,6 +59,33 @@ async fn refusals_leave_the_old_cluster_and_a_regroup_keeps_its_open_orders() {
     Box::pin(restore_and_recovery_keep_the_rule(&mut fleet)).await;
 }
 
+/// A moved item keeps the number that its old shard gave it, and must be found by that.
+#[tokio::test]
+async fn moved_items_list_their_adjustments() {
+    let mut fleet = Fleet::start(Plan::new(1, 4)).await;
+    let tenant = &tenant_on(2);
+    let (mut lists, mut moved) = (Vec::new(), 0);
+    let till = Till::of(&fleet, tenant);
+    for item in ITEMS {
+        let made = till.define(item, json!({"total": 9})).await;
+        moved += u64::from(made["layout"]["home_shard"] != 2);
+        let path = format!("/v1/items/{item}/adjustments");
+        till.grant(&format!("POST {path}"), json!({"delta": 3, "reason": "delivery"})).await;
+        for path in [format!("{path}?reason=delivery"), path] {
+            let list = till.read(&path).await;
+            assert_eq!(list["adjustments"][0]["reason"], "delivery", "{list}");
+            lists.push((path, list));
+        }
+    }
+    assert!(moved > 1);
+    fleet.stop_all().await;
+    exits(&fleet, "regroup n1/data --to new", 0);
+    reopen(&mut fleet, "new").await;
+    for (path, list) in lists {
+        assert_eq!(Till::of(&fleet, tenant).read(&path).await, list, "{path}");
+    }
+}
+
 async fn refusals_change_nothing(fleet: &mut Fleet) {
     is_refused(fleet, &format!("{ALL} --to new"), 3, &["Stop that node first"]);
     fleet.kill_all(&[1, 2]);

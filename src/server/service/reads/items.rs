@@ -104,8 +104,7 @@ impl Gateway {
 
     /// Returns whether the replica has this very item, and not a later one of the same name.
     pub(crate) fn has_same_item(&self, shard: ShardId, item: &ItemView) -> bool {
-        let first = BucketRef { home: item.home_shard(), item: item.number, bucket: BucketId(0) };
-        self.has_bucket_of(shard, item.name.borrowed(), first)
+        self.has_bucket_of(shard, item.name.borrowed(), item.bucket_ref(BucketId(0)))
     }
 
     /// Returns whether `bucket` belongs to the item that has this name in a shard's replica.
