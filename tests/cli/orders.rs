@@ -140,6 +140,24 @@ fn number_of_two_orders_changes_neither() {
 }
 
 #[test]
+fn refused_late_confirm_does_not_advise_another() {
+    let shop = ShirtShop::open("--shop");
+    run(&shop.url, "item create set --total 8 --includes cap", 0);
+    let order = shop.order("place --buyer ann --line M=1 --ttl-ms 1");
+    let bundle = run(&shop.url, "hold place set --buyer ann --quantity 1 --ttl-ms 1", 0);
+    for hold in [&order, &bundle] {
+        let state = || run(&shop.url, &format!("hold get {}", id(hold)), 0)["state"].take();
+        assert!((0..1_000).any(|_| state() == "expired"));
+    }
+    run(&shop.url, "item delete M --yes", 0);
+    for (noun, id) in [("order", id(&order)), ("hold", id(&bundle))] {
+        let late = format!("{noun} confirm {id} --reacquire");
+        let refusal = shop.says(&late, 1, &["--reacquire cannot sell it", "before you refund"]);
+        assert!(!refusal.contains("confirm --reacquire"), "{refusal}");
+    }
+}
+
+#[test]
 fn late_confirm_numbers_the_order_in_the_books_and_in_a_restore() {
     let shop = ShirtShop::open("--shop");
     let order = shop.order("place --buyer ann --line M=2 --ttl-ms 1");

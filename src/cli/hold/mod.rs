@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::json::read_input;
 use super::order::view::{as_order, note_unshipped, print_hold};
-use super::output::advice::shell_quote;
+use super::output::advice::{after_late_confirm, shell_quote};
 use super::output::{Console, cell, list_in, rows};
 use super::parse::{quantity, total_units, whole_ms};
 use super::request::{KeyArg, repeatable, with_key};
@@ -281,12 +281,13 @@ impl HoldArgs {
             return Err(CliError::unknown(&key, &last));
         }
         if matches!(step, Step::Confirm { reacquire: true, .. })
-            && let Err(CallError::Refused(refusal)) = &changed
-            && refusal.status == 409
-            && !refusal.members.contains_key("hold")
+            && let Err(CallError::Refused(refusal)) = changed
         {
-            console
-                .message("note: release it before you refund, or a later callback can still buy");
+            if refusal.status == 409 && !refusal.members.contains_key("hold") {
+                let note = "note: release it before you refund, or a later callback can still buy";
+                console.message(note);
+            }
+            return Err(CallError::Refused(after_late_confirm(refusal)).into());
         }
         let hold = show_change(console, changed)?;
         if !hold.replayed && !moved_deadline(&step, hold.expires_in_ms) {

@@ -21,14 +21,29 @@ pub(crate) fn shell_quote(name: &str) -> String {
     format!("'{}'", name.replace('\'', r"'\''"))
 }
 
+/// Rewords the refusal of a confirm that had `--reacquire`, which the usual advice would repeat.
+pub(crate) fn after_late_confirm(problem: Problem) -> Problem {
+    if problem.slug != "hold-expired" {
+        return problem;
+    }
+    let detail = "it has expired, and --reacquire cannot sell it (docs/reference/payments.md lists \
+                  the cases). If it is paid, repeat its checkout, which takes the units again. \
+                  Release it before you refund it or place a new one.";
+    Problem { detail: detail.to_owned(), ..problem }
+}
+
+/// Returns whether a verb with better advice has replaced the node's detail.
+fn is_reworded(problem: &Problem) -> bool {
+    problem.members.get("detail").and_then(Value::as_str).is_some_and(|it| it != problem.detail)
+}
+
 /// Returns the command-line wording of a problem whose detail refers to HTTP.
 fn cli_detail(problem: &Problem) -> Option<String> {
     let number = |name: &str| problem.members.get(name).and_then(Value::as_u64);
     let text = |name: &str| problem.members.get(name).and_then(Value::as_str);
     let successor = problem.members.get("hold").filter(|hold| is_exchanged(hold));
     let successor = successor.and_then(|hold| hold["replaced_by"].as_str());
-    // A verb with better advice has reworded the detail.
-    let is_reworded = text("detail").is_some_and(|it| it != problem.detail);
+    let is_reworded = is_reworded(problem);
     let message = match problem.slug.as_str() {
         "use-adjustments" => format!(
             "the item exists, and its total is {}. Change the total with `holdfast item adjust`, \
@@ -54,7 +69,7 @@ fn cli_detail(problem: &Problem) -> Option<String> {
         "hold-confirmed" => "the hold is sold. `holdfast hold return` brings its units back to \
              stock."
             .to_owned(),
-        "hold-expired" => format!(
+        "hold-expired" if !is_reworded => format!(
             "the hold expired at {}. `holdfast hold confirm --reacquire` sells it if stock \
              remains. Release the hold before you refund it.",
             text("expired_at")?
@@ -120,7 +135,7 @@ fn order_detail(problem: &Problem) -> Option<String> {
             "the order was edited. `holdfast order show {}` shows its successor.",
             order.replaced_by?
         ),
-        "hold-expired" => format!(
+        "hold-expired" if !is_reworded(problem) => format!(
             "the order expired at {}. If it is paid, repeat its checkout, which takes the units \
              again. With --shop, `holdfast order confirm --reacquire` does that too, but only for \
              a day. Release the order before you refund it or place a new one.",
