@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::scripted::{Scripted, problem};
+use crate::scripted::{self, Scripted, problem};
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
 /// Imports from stdin, expects an exit code, and returns the report.
@@ -51,6 +51,19 @@ fn longer_timeout_gives_a_slow_node_longer_attempts() {
     holdfast(&node.url(), "item import examples/stock.csv --timeout-ms 120000");
     let attempt_ms = node.got()[0].header("holdfast-deadline-ms").and_then(|ms| ms.parse().ok());
     assert!((Some(2_001)..=Some(24_000)).contains(&attempt_ms), "{attempt_ms:?}");
+}
+
+/// After a regroup, a node of 0.1.0 answers 404 for the adjustments of a moved item.
+#[test]
+fn new_total_gets_a_note_if_the_adjustments_are_not_found() {
+    let ok = |body: Value| scripted::json(200, &body.to_string());
+    let stock = json!({"item": "x", "total": 5, "available": 5, "held": 0, "sold": 0,
+        "shipped": 0, "revision": 2, "state": "on-sale"});
+    let steps = vec![ok(json!({})), ok(scripted::item(&json!({}))), ok(stock)];
+    let node = Scripted::start(steps.into_iter().chain([problem(404, "not-found")]).collect());
+    let report = import(&node.url(), &[], "item,total\nx,9", 1);
+    assert!(node.got()[3].line.contains("/x/adjustments"), "{:?}", node.got());
+    assert!(report["notes"].to_string().contains("its total of 9 adds 4 units"), "{report}");
 }
 
 #[test]

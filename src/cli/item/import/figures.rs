@@ -130,31 +130,35 @@ fn disagreement(row: &SheetRow, total: u64, live: &StockRow) -> Option<String> {
     ))
 }
 
-/// Returns a note if the row seems older than a change of the item's total.
+/// Returns a note if the row seems older than a change of the item's total, or if that is unknown.
 async fn staleness(
     client: &Client,
     row: &SheetRow,
     total: u64,
     current: u64,
 ) -> Result<Option<String>, CallError> {
+    let change = counted(total.abs_diff(current) as usize, "unit");
+    let effect = if total > current { "adds" } else { "removes" };
+    let effect = format!(
+        "its total of {total} {effect} {change}. To change only rules, delete the column `total`"
+    );
     let exported = sum(row, &StockRow::default());
     let mut history = Vec::new();
     let mut cursor = String::new();
     // The figures of a fresh export add up to the current total, so its new total is deliberate.
     for limit in LIMITS.into_iter().filter(|_| exported != Some(current)) {
         let path = item_path(&row.item, &format!("/adjustments?limit={limit}{cursor}"));
-        let page: AdjustmentList = find_as(client, &path).await?.unwrap_or_default();
+        let Some(page) = find_as::<AdjustmentList>(client, &path).await? else {
+            return Ok(Some(format!(
+                "may be older than an adjustment, and the node found no list of those: {effect}"
+            )));
+        };
         history.extend(page.adjustments);
         let ends = history.first().zip(history.last());
         let is_enough = ends.is_none_or(|(newest, oldest)| oldest.at.0 + SPAN_MS <= newest.at.0);
         let Some(next) = page.next_cursor.filter(|_| !is_enough) else { break };
         cursor = format!("&cursor={}", path_segment(&next));
     }
-    let change = counted(total.abs_diff(current) as usize, "unit");
-    let effect = if total > current { "adds" } else { "removes" };
-    let effect = format!(
-        "its total of {total} {effect} {change}. To change only rules, delete the column `total`"
-    );
     let mut earlier = current;
     for adjustment in &history {
         let Some(delta) = adjustment.delta else { break };
