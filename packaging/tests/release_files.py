@@ -5,6 +5,7 @@ The variable PACKAGES names their folder, and BINARY the binary of the unpacked 
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -24,10 +25,21 @@ def package() -> Path:
     return file
 
 
+def dead_links(documents: Path) -> list[str]:
+    """Returns the links of the packed pages that lead to no packed file."""
+    return [
+        f"{page}: {link}"
+        for page in documents.rglob("*.md")
+        for link in re.findall(r"\]\(([^)#\s]+)", page.read_text())
+        if "://" not in link and not (page.parent / link).exists()
+    ]
+
+
 def check_program(program: Path, documents: Path, node_binary: Path) -> None:
-    """Checks a program's version and changelog, and sells one order with its command line."""
+    """Checks a program's version and documents, and sells one order with its command line."""
     assert subprocess.check_output([program, "--version"], text=True).split()[1] == VERSION
     assert (documents / "CHANGELOG.md").read_text() == (ROOT / "CHANGELOG.md").read_text()
+    assert dead_links(documents) == []
 
     with dev_node(node_binary, "--shop") as url:
 
