@@ -12,11 +12,12 @@ use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tower_service::Service;
 
 use super::Credentials;
-use crate::runtime::{now, timeout_at};
+use super::urgency::Urgency;
+use crate::runtime::{Instant, now, timeout_at};
 use crate::tls::{self, stream::MaybeTls};
 
 /// The time allowed for opening a TCP connection.
@@ -24,8 +25,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The same including the TLS handshake. It is below an attempt's default time, so that a timeout
 /// counts as not sent.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
-/// The most connections that are being opened to one node. The pool dials for every request that
-/// finds no idle connection. Without a limit, a short stall starts more dials than can finish.
+/// The most connections that are being opened to one node, for each urgency. A pool dials for every
+/// request that finds no idle connection. Without a limit, a short stall starts more dials than can
+/// finish.
 const DIALS_MAX: usize = 4;
 /// Marks a [`TlsRejection`] in the text of a [`Failure`](super::Failure), which cannot grow.
 pub(super) const TLS_REJECTED: &str = "TLS failed: ";
@@ -35,7 +37,7 @@ pub(super) const TLS_REJECTED: &str = "TLS failed: ";
 #[error("{TLS_REJECTED}{0}")]
 pub struct TlsRejection(String);
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An HTTP/1.1 client that reuses its connections.
 pub type Pool = legacy::Client<Connector, Full<bytes::Bytes>>;
@@ -46,8 +48,18 @@ pub struct Connector {
     credentials: Credentials,
     connect_timeout: Duration,
     handshake_timeout: Duration,
-    /// The permits for dials, by node.
-    dials: Arc<Mutex<BTreeMap<String, Arc<Semaphore>>>>,
+    dials: Arc<Mutex<DialPermits>>,
+}
+
+/// The permits for dials, by node and urgency.
+type DialPermits = BTreeMap<(String, Urgency), Arc<Semaphore>>;
+
+/// The permission to open one connection.
+pub(super) struct DialTurn {
+    uri: Uri,
+    /// The end of the TLS handshake.
+    deadline: Instant,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Connector {
@@ -75,14 +87,30 @@ impl Connector {
         pool.pool_idle_timeout(idle_timeout).pool_timer(TokioTimer::new()).build(self)
     }
 
-    async fn connect(mut self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {
+    async fn connect(self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {
+        let turn = self.wait_for_turn(&uri, Urgency::Ordinary).await?;
+        self.open(turn).await
+    }
+
+    /// Waits until few enough dials of this urgency are in progress.
+    pub(super) async fn wait_for_turn(
+        &self,
+        uri: &Uri,
+        urgency: Urgency,
+    ) -> Result<DialTurn, BoxError> {
         let deadline = now() + self.handshake_timeout;
         let new = || Arc::new(Semaphore::new(DIALS_MAX));
-        let permits = Arc::clone(self.dials.lock().entry(uri.to_string()).or_insert_with(new));
+        let key = (uri.to_string(), urgency);
+        let permits = Arc::clone(self.dials.lock().entry(key).or_insert_with(new));
         // Meanwhile the pool gives the request any connection that becomes idle.
-        let _permit = timeout_at(deadline - self.connect_timeout, permits.acquire())
+        let permit = timeout_at(deadline - self.connect_timeout, permits.acquire_owned())
             .await
             .map_err(|_| "earlier connections to this node are still being opened")??;
+        Ok(DialTurn { uri: uri.clone(), deadline, _permit: permit })
+    }
+
+    pub(super) async fn open(mut self, turn: DialTurn) -> Result<TokioIo<MaybeTls>, BoxError> {
+        let DialTurn { uri, deadline, _permit } = turn;
         let stream = self.tcp.call(uri.clone()).await?.into_inner();
         if uri.scheme_str() == Some("http") {
             return Ok(TokioIo::new(MaybeTls::Plain(stream)));

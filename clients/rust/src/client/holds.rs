@@ -145,7 +145,7 @@ pub struct PlaceCall<'a> {
     pub is_cart: bool,
     /// Whether the placement also sells its hold, so that `hold-confirmed` is its replay.
     pub confirms: bool,
-    /// Whether the buyer has paid, so that the budget for retries does not apply.
+    /// Whether the buyer has paid. The placement is then urgent, and needs no token for a retry.
     pub is_paid: bool,
 }
 
@@ -323,7 +323,9 @@ impl Client {
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(call.key), body);
         let names = call.is_cart.then(|| subject_of_placement(call.item, &request.body));
-        let request = ClientRequest { names, is_paid: call.is_paid || call.confirms, ..request };
+        let is_paid = call.is_paid || call.confirms;
+        // A confirmed exchange has a new key, so a node may shed it. It must not use the reserve.
+        let request = ClientRequest { names, is_paid, is_marked_urgent: call.is_paid, ..request };
         let operation = Some(BatchOperation::place(call, &request.body));
         let RetryOutcome { result, unanswered, problem } =
             self.retry_batched(&request, operation, until).await;

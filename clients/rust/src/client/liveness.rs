@@ -2,6 +2,7 @@
 //!
 //! They decide where an attempt goes and how long it waits, never the result of a call.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -49,6 +50,15 @@ impl Liveness {
     pub(super) fn is_suspect(&self, node: &str) -> bool {
         let signs = self.of(node);
         signs.timed_out_at.is_some_and(|at| !signs.has_answered_since(at) && now() < at + SUSPECT)
+    }
+
+    /// Returns the nodes that have answered, the latest first.
+    pub(super) fn by_last_answer(&self) -> Vec<String> {
+        let nodes = self.0.lock();
+        let mut answering =
+            Vec::from_iter(nodes.iter().filter(|(_, signs)| signs.answered_at.is_some()));
+        answering.sort_by_key(|(_, signs)| Reverse(signs.answered_at));
+        answering.into_iter().map(|(node, _)| node.clone()).collect()
     }
 
     pub(super) fn note_answer(&self, node: &str) {

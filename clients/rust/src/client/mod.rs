@@ -42,7 +42,7 @@ mod order_change;
 mod orders;
 mod pacing;
 mod paid;
-mod pools;
+mod pool;
 mod problem;
 mod provenance;
 mod purchase;
@@ -57,6 +57,7 @@ mod stalls;
 mod stock;
 mod stock_batch;
 mod transport;
+mod urgency;
 mod waiting;
 mod watch;
 
@@ -173,6 +174,8 @@ struct ClientShared {
     batcher: CallBatcher,
     budget: RetryBudget,
     slots: RequestSlots,
+    /// Apart from `slots`, so that an urgent call never waits behind a placement.
+    urgent_slots: RequestSlots,
     stalls: Stalls,
     config: ClientConfig,
     credentials: Credentials,
@@ -241,6 +244,7 @@ impl Client {
         let rng = ClientRng::new(config.seed);
         let batcher = CallBatcher::new();
         let slots = RequestSlots::new();
+        let urgent_slots = RequestSlots::new();
         let stalls = Stalls::default();
         let budget = RetryBudget::default();
         let shared = ClientShared {
@@ -249,6 +253,7 @@ impl Client {
             batcher,
             budget,
             slots,
+            urgent_slots,
             stalls,
             config,
             credentials,

@@ -9,6 +9,7 @@ use http::Method;
 use http::uri::PathAndQuery;
 
 use super::CallError;
+use super::urgency::Urgency;
 
 /// The requests under these paths concern a hold, an order or a key that exists already.
 const SETTLING_PATHS: [&str; 3] = ["/v1/holds/", "/v1/orders/", "/v1/receipts/"];
@@ -30,6 +31,8 @@ pub(super) struct ClientRequest {
     pub(super) is_void: bool,
     /// Set for the placement of a purchase whose buyer has paid.
     pub(super) is_paid: bool,
+    /// Set for an urgent placement or batch. Its path does not show that, so a header does.
+    pub(super) is_marked_urgent: bool,
     /// The subject, if the path does not name all of it.
     pub(super) names: Option<String>,
     /// The deadline for the node, if it is less than the attempt's time.
@@ -69,7 +72,15 @@ impl ClientRequest {
 
     /// Returns whether the request finishes earlier work, and so needs no token for a retry.
     pub(super) fn is_settling(&self) -> bool {
-        self.is_paid || SETTLING_PATHS.iter().any(|prefix| self.path.starts_with(prefix))
+        self.is_paid || is_settling_path(&self.path)
+    }
+
+    pub(super) fn urgency(&self) -> Urgency {
+        if self.is_marked_urgent || is_settling_path(&self.path) {
+            Urgency::Urgent
+        } else {
+            Urgency::Ordinary
+        }
     }
 
     /// Returns the items or the hold that the request concerns, as `stalls.rs` defines them.
@@ -103,4 +114,8 @@ impl ClientRequest {
         let wait_ms = digits.parse::<u16>().ok()?;
         Some((Duration::from_millis(wait_ms.into()), start..start + digits.len()))
     }
+}
+
+pub(super) fn is_settling_path(path: &str) -> bool {
+    SETTLING_PATHS.iter().any(|prefix| path.starts_with(prefix))
 }

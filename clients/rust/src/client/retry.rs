@@ -15,9 +15,10 @@ use super::connector::TLS_REJECTED;
 use super::pacing::Setback;
 use super::provenance::is_own_success;
 use super::request::ClientRequest;
-use super::slots::{Lane, Slot};
+use super::slots::{Lane, RequestSlots, Slot};
 use super::stock_batch::STOCK_BATCH;
 use super::transport::header;
+use super::urgency::{URGENT, Urgency};
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
 use crate::api;
 use crate::clock::unix_ms;
@@ -182,7 +183,7 @@ impl Client {
         let started = now();
         let mut redirects = 0;
         let mut failures = 0_u32;
-        let mut node = self.shared.addresses.first(request.route.as_deref());
+        let mut node = self.first_node(request);
         let mut state = RetryState::default();
         while now() + ATTEMPT_TIME_MIN <= until {
             let lane = Lane::of(request, state.unanswered);
@@ -193,7 +194,7 @@ impl Client {
             } else if let Some(slot) = Box::pin(self.queue(request, lane, started, until)).await {
                 // The node may have failed meanwhile.
                 if redirects == 0 && state.stalled_at.is_none() {
-                    node = self.shared.addresses.first(request.route.as_deref());
+                    node = self.first_node(request);
                 }
                 Passage::Alone(slot)
             } else {
@@ -283,8 +284,15 @@ impl Client {
         self.shared.addresses.after_stall_at(node, request.route.as_deref())
     }
 
+    fn slots_of(&self, request: &ClientRequest) -> &RequestSlots {
+        match request.urgency() {
+            Urgency::Urgent => &self.shared.urgent_slots,
+            Urgency::Ordinary => &self.shared.slots,
+        }
+    }
+
     fn try_slot(&self, request: &ClientRequest, lane: Lane) -> Option<Slot<'_>> {
-        let slots = &self.shared.slots;
+        let slots = self.slots_of(request);
         slots.try_take(lane, slots.share_of(request, &self.shared.stalls))
     }
 
@@ -303,7 +311,7 @@ impl Client {
                 self.shared.config.attempt_within.min((until - started) / 4)
             }
         };
-        let slots = &self.shared.slots;
+        let slots = self.slots_of(request);
         slots.take(lane, slots.share_of(request, &self.shared.stalls), until - reserve).await
     }
 
@@ -555,6 +563,9 @@ impl Client {
         }
         if let Some(key) = &request.key {
             headers.insert(KEY, header(key)?);
+        }
+        if request.is_marked_urgent {
+            headers.insert(URGENT, HeaderValue::from_static("true"));
         }
         if let Some(revision) = request.if_match {
             headers.insert(IF_MATCH, header(&format!("\"{revision}\""))?);

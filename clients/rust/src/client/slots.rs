@@ -1,7 +1,8 @@
 //! Bounds the requests that a client has in flight, and so its connections.
 //!
 //! Each [`Lane`] has slots of its own, so that no kind of request can starve another. A batch takes
-//! no slot, because it carries many calls on one connection.
+//! no slot, because it carries many calls on one connection. Urgent calls have a second set of all
+//! lanes and shares.
 //!
 //! A paused item keeps its requests for seconds. A request therefore first needs room in a
 //! [`Share`], which leaves slots for other items both before and after a node reports the stall.
@@ -57,7 +58,7 @@ pub(super) struct Slot<'a> {
     _in_lane: SemaphorePermit<'a>,
 }
 
-/// The slots of a client and its clones.
+/// The slots of a client and its clones for the calls of one urgency.
 pub(super) struct RequestSlots {
     lanes: [Semaphore; 3],
     stalled: Arc<Semaphore>,

@@ -4,21 +4,27 @@
 //! transport never repeats a request that may have been sent.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::header::HOST;
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::connect::capture_connection;
 
 use super::connector::Connector;
 use super::liveness::is_timeout;
-use super::pools::{NodePool, NodePools};
+use super::pool::{LentConnection, NodePool, NodePools};
+use super::urgency::RequestKind;
 use super::{CallError, Credentials};
 use crate::runtime::{Instant, now, timeout_at};
 
 /// The largest response body, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// The longest wait for an answered connection to become ready or to close. That is immediate,
+/// unless the node has answered without reading the whole request.
+const READY_WITHIN: Duration = Duration::from_millis(100);
 
 /// A request for one node.
 #[derive(Debug, Clone)]
@@ -82,6 +88,12 @@ pub trait Transport: Send + Sync + 'static {
         request: Outgoing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Incoming, Failure>>;
+
+    /// Returns whether an urgent call can expect to reach this node without a new connection.
+    #[doc(hidden)]
+    fn is_connected(&self, _node: &str) -> bool {
+        false
+    }
 }
 
 /// HTTP/1.1 over TCP, with a connection pool.
@@ -110,8 +122,8 @@ impl Tcp {
 
     /// Sends a request, and waits for the head of its response.
     pub(super) async fn start(&self, request: Outgoing) -> Result<UnreadResponse, Failure> {
-        let pool = self.pools.of(&request.node);
-        send_on(&pool, build(request)?).await
+        let mut exchange = NodeExchange::new(&self.pools, &request);
+        exchange.start(request).await
     }
 }
 
@@ -121,53 +133,100 @@ impl Transport for Tcp {
         request: Outgoing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Incoming, Failure>> {
-        let pools = Arc::clone(&self.pools);
-        Box::pin(async move {
-            let pool = pools.of(&request.node);
-            let answers_before = pool.answer_count();
-            let sent_at = now();
-            let result = exchange(&pool, build(request)?, deadline).await;
-            if result.is_ok() {
-                pool.note_answer();
-            } else if is_timeout(sent_at, deadline) && pool.answer_count() == answers_before {
-                pools.discard(&pool);
-            }
-            result
-        })
+        Box::pin(NodeExchange::new(&self.pools, &request).run(request, deadline))
+    }
+
+    fn is_connected(&self, node: &str) -> bool {
+        self.pools.of(node).is_connected()
     }
 }
 
-async fn exchange(
-    pool: &NodePool,
-    mut request: BuiltRequest,
-    deadline: Instant,
-) -> Result<Incoming, Failure> {
-    let connection = capture_connection(&mut request);
-    let answering = async { collect(send_on(pool, request).await?).await };
-    timeout_at(deadline, answering).await.map_err(|elapsed| {
-        // The pool notes the connection before it writes to it.
-        if connection.connection_metadata().is_some() {
-            Failure::Unanswered(elapsed.to_string())
-        } else {
-            Failure::NotSent(format!("no connection: {elapsed}"))
+/// One request's use of a pool.
+struct NodeExchange {
+    pool: Arc<NodePool>,
+    kind: RequestKind,
+    /// The connection on which the request may have left.
+    connection: Option<LentConnection>,
+}
+
+impl NodeExchange {
+    fn new(pools: &NodePools, request: &Outgoing) -> NodeExchange {
+        let pool = pools.of(&request.node);
+        NodeExchange { pool, kind: RequestKind::of(request), connection: None }
+    }
+
+    async fn run(mut self, request: Outgoing, deadline: Instant) -> Result<Incoming, Failure> {
+        let answers_before = self.pool.answer_count();
+        let sent_at = now();
+        let answering = async { collect(self.start(request).await?).await };
+        let result = match timeout_at(deadline, answering).await {
+            Ok(result) => result,
+            Err(late) if self.connection.is_some() => Err(Failure::Unanswered(late.to_string())),
+            Err(late) => Err(Failure::NotSent(format!("no connection: {late}"))),
+        };
+        if let Ok(answer) = &result {
+            self.finish(answer.status, deadline).await;
+        } else if is_timeout(sent_at, deadline) && self.pool.answer_count() == answers_before {
+            // A node that vanishes, or a firewall that forgets, leaves idle connections that look
+            // open. Each could cost another timeout. The reserve outlasts the timeout of an
+            // ordinary request, which an overloaded node causes too.
+            self.pool.close_idle(self.kind.urgency());
         }
-    })?
+        result
+    }
+
+    /// Sends the request, and waits for the head of its response.
+    async fn start(&mut self, request: Outgoing) -> Result<UnreadResponse, Failure> {
+        let (origin, mut request) = build(request).map_err(|e| Failure::NotSent(e.to_string()))?;
+        loop {
+            let lent = self.pool.lend(&origin, self.kind.urgency()).await;
+            let lent = lent.map_err(|error| Failure::NotSent(chain(&*error)))?;
+            let connection = self.connection.insert(lent);
+            let mut failed = match connection.sender.try_send_request(request).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => failed,
+            };
+            // The node may have closed an idle connection before any of the request was written.
+            match failed.take_message() {
+                Some(unsent) if connection.is_reused => request = unsent,
+                Some(_) | None => return Err(Failure::Unanswered(chain(failed.error()))),
+            }
+            self.connection = None;
+        }
+    }
+
+    /// Gives the connection back before the caller has the answer, so that its next call finds it.
+    async fn finish(self, status: StatusCode, deadline: Instant) {
+        self.pool.note_answer(self.kind.needs_reserve(status));
+        let mut connection = self.connection.expect("an answer has come on a connection");
+        let ready_by = deadline.min(now() + READY_WITHIN);
+        if let Ok(Ok(())) = timeout_at(ready_by, connection.sender.ready()).await {
+            self.pool.give_back(connection);
+        }
+    }
 }
 
-async fn send_on(pool: &NodePool, request: BuiltRequest) -> Result<UnreadResponse, Failure> {
-    pool.connections.request(request).await.map_err(|e| {
-        if e.is_connect() { Failure::NotSent(chain(&e)) } else { Failure::Unanswered(chain(&e)) }
-    })
-}
-
-fn build(request: Outgoing) -> Result<BuiltRequest, Failure> {
-    let mut built = http::Request::builder()
-        .method(request.method)
-        .uri(format!("{}{}", request.node, request.path))
-        .body(Full::new(request.body))
-        .map_err(|e| Failure::NotSent(e.to_string()))?;
+/// Returns the origin to dial, and the request as it goes on a connection to that origin.
+fn build(request: Outgoing) -> Result<(Uri, BuiltRequest), http::Error> {
+    let mut parts = Uri::try_from(format!("{}{}", request.node, request.path))?.into_parts();
+    let root = PathAndQuery::from_static("/");
+    let target = parts.path_and_query.replace(root.clone()).unwrap_or(root);
+    let origin = Uri::from_parts(parts)?;
+    let head = http::Request::builder().method(request.method).uri(target);
+    let mut built = head.body(Full::new(request.body))?;
     *built.headers_mut() = request.headers;
-    Ok(built)
+    built.headers_mut().entry(HOST).or_insert(HeaderValue::try_from(host_of(&origin))?);
+    Ok((origin, built))
+}
+
+/// Returns the value of `Host`, which omits the default port of the scheme.
+fn host_of(origin: &Uri) -> String {
+    let host = origin.host().unwrap_or_default();
+    let default_port = if origin.scheme_str() == Some("https") { 443 } else { 80 };
+    match origin.port_u16() {
+        Some(port) if port != default_port => format!("{host}:{port}"),
+        Some(_) | None => host.to_owned(),
+    }
 }
 
 type BuiltRequest = http::Request<Full<Bytes>>;

@@ -9,6 +9,8 @@
 //!
 //! A node answers a batch only with its slowest operation. A batch of several subjects therefore
 //! gets a short deadline, and a stalled subject gets batches of its own.
+//!
+//! Urgent calls never share a batch with new placements, which a node or a balancer may shed.
 
 mod operation;
 #[cfg(not(feature = "sim"))]
@@ -28,6 +30,7 @@ pub(super) use self::operation::BatchOperation;
 use self::operation::CallClass;
 use super::request::ClientRequest;
 use super::retry::{AttemptDeadline, GRACE};
+use super::urgency::Urgency;
 use super::{Client, Failure, Incoming, Problem};
 use crate::api::BATCH_OPERATIONS_MAX;
 use crate::runtime::{Instant, now, spawn, timeout, timeout_at, yield_now};
@@ -76,6 +79,7 @@ struct OpenBatch {
     id: u64,
     node: String,
     class: CallClass,
+    urgency: Urgency,
     /// The subject of all calls, if it is stalled.
     stalled: Option<String>,
     /// The attempt deadlines that may join. The batch gets the earliest, so they must be close.
@@ -86,6 +90,7 @@ struct OpenBatch {
 
 struct QueuedCall {
     operation: BatchOperation,
+    urgency: Urgency,
     route: Option<String>,
     subject: String,
     deadline: AttemptDeadline,
@@ -132,10 +137,12 @@ impl BatchQueue {
         let until = call.deadline.attempt;
         let bytes = call.operation.json.len();
         let class = call.operation.class;
+        let urgency = call.urgency;
         let stalled = is_stalled.then(|| call.subject.clone());
         let suitable = self.open.iter_mut().rev().find(|batch| {
             batch.node == node
                 && batch.class == class
+                && batch.urgency == urgency
                 && batch.stalled == stalled
                 && batch.deadlines.contains(&until)
                 && batch.calls.len() < BATCH_OPERATIONS_MAX
@@ -151,7 +158,8 @@ impl BatchQueue {
         let node = node.to_owned();
         let slack = (until - at) / 16;
         let deadlines = until - slack..=until + slack;
-        self.open.push(OpenBatch { id, node, class, stalled, deadlines, bytes, calls: vec![call] });
+        let calls = vec![call];
+        self.open.push(OpenBatch { id, node, class, urgency, stalled, deadlines, bytes, calls });
         Some(id)
     }
 }
@@ -174,7 +182,8 @@ impl Client {
         let route = request.route.clone();
         let subject = request.subject().to_owned();
         let is_stalled = self.shared.stalls.contains(&subject);
-        let call = QueuedCall { operation, route, subject, deadline, reply };
+        let urgency = request.urgency();
+        let call = QueuedCall { operation, urgency, route, subject, deadline, reply };
         let opened = {
             let mut queue = batcher.queue.lock();
             let is_idle = queue.open.is_empty() && batcher.window.available_permits() == WINDOW;
@@ -202,7 +211,8 @@ impl Client {
         let body = operation::batch_body(calls.iter().map(|call| &call.operation));
         let request = ClientRequest::new(Method::POST, "/v1/holds:batch", None, body);
         let answer_within = self.shared.batcher.answer_within(calls);
-        let request = ClientRequest { answer_within, ..request };
+        let is_marked_urgent = calls.iter().all(|call| call.urgency == Urgency::Urgent);
+        let request = ClientRequest { answer_within, is_marked_urgent, ..request };
         let sent_at = now();
         let earliest = calls.iter().map(|call| call.deadline).reduce(AttemptDeadline::earliest);
         let Some(deadline) = earliest else { return Vec::new() };

@@ -20,7 +20,7 @@ pub(in crate::client) struct BatchOperation {
 pub(super) enum CallClass {
     Ordinary,
     /// May use the reserved part of a tenant's limits. A batch may only if all its operations may.
-    Urgent,
+    Finish,
     /// Takes three commits, for which the other calls of its batch would wait.
     Cart,
 }
@@ -51,10 +51,10 @@ impl BatchOperation {
             json.push(b',');
         }
         json.extend_from_slice(&body[1..]);
-        let is_urgent = matches!(verb, "extend" | "confirm" | "release");
+        let is_finish = matches!(verb, "extend" | "confirm" | "release");
         BatchOperation {
             json,
-            class: if is_urgent { CallClass::Urgent } else { CallClass::Ordinary },
+            class: if is_finish { CallClass::Finish } else { CallClass::Ordinary },
         }
     }
 
