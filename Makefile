@@ -159,9 +159,10 @@ scripts: $(PYTHON_BIN)/pytest typescript ## lint and type-check Python, TypeScri
 client-driver:
 	$(CARGO) build --workspace --bins --example client_driver
 
-clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl; needs nginx
+clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' shared cases and examples/draw on a real cluster, certificates by openssl, and the manual's nginx; needs nginx
 	$(PYTHON_BIN)/pytest --quiet clients/tests
-	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
+	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py \
+		tests/operations/test_nginx.py
 
 test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples webshop, basket and orders, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)

@@ -6,7 +6,6 @@ calls failed for two minutes. The balancer is nginx, behind a relay that loses t
 
 import os
 import select
-import shutil
 import socket
 import subprocess
 import threading
@@ -18,31 +17,19 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 from string import Template
 
 import pytest
-from servers import Process, free_ports, run, wait_until
+from balancer import NGINX, nginx
+from servers import free_ports, run
 from test_clients import HERE, Shop
 
-NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
-CONFIG = Template("""
-daemon off;
-master_process off;
-pid nginx.pid;
-events {}
-http {
-    access_log off;
-    client_body_temp_path temporary;
-    proxy_temp_path temporary;
-    fastcgi_temp_path temporary;
-    scgi_temp_path temporary;
-    uwsgi_temp_path temporary;
-    server {
-        listen 127.0.0.1:$port ssl http2;
-        ssl_certificate server/node.pem;
-        ssl_certificate_key server/node.key;
-        add_header protocol $$server_protocol always;
-        location / {
-            proxy_pass $node;
-            proxy_http_version 1.1;
-        }
+SERVER = Template("""
+server {
+    listen 127.0.0.1:$port ssl http2;
+    ssl_certificate server/node.pem;
+    ssl_certificate_key server/node.key;
+    add_header protocol $$server_protocol always;
+    location / {
+        proxy_pass $node;
+        proxy_http_version 1.1;
     }
 }
 """)
@@ -120,11 +107,6 @@ class Backend:
         return self.process.stdout.readline().strip()
 
 
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 @pytest.fixture(scope="module")
 def balancer(
     binary: Path, shop_node: list[str], tmp_path_factory: pytest.TempPathFactory
@@ -135,9 +117,7 @@ def balancer(
     run(binary, "tls", "ca", "ca", cwd=folder)
     run(binary, "tls", "node", "ca", "--host=127.0.0.1", "--to=server", cwd=folder)
     [port] = free_ports(1)
-    (folder / "nginx.conf").write_text(CONFIG.substitute(port=port, node=shop_node[0]))
-    with Process(NGINX, "-p", folder, "-c", "nginx.conf", "-e", "stderr"):
-        wait_until("nginx listens", lambda: is_listening(port))
+    with nginx(folder, SERVER.substitute(port=port, node=shop_node[0]), port):
         yield Balancer(port, folder / "ca/ca.pem")
 
 
