@@ -29,8 +29,11 @@ USER 65532:65532
 VOLUME /var/lib/holdfast
 # The only writable directory: `cluster init` keeps its plan here.
 WORKDIR /var/lib/holdfast
-EXPOSE 7101 7201
+EXPOSE 7101 7201 7301
 # Checks liveness only, because a restart does not bring a quorum back.
-HEALTHCHECK --interval=10s --timeout=5s CMD ["holdfast", "ready", "--live", "--timeout-ms", "4000"]
+# The second try is for a node without the probe port, as with `--dev` or another configuration.
+HEALTHCHECK --interval=10s --timeout=10s \
+    CMD holdfast ready --live --timeout-ms 4000 --url http://127.0.0.1:7301 || \
+        holdfast ready --live --timeout-ms 4000 || exit 1
 ENTRYPOINT ["holdfast"]
 CMD ["serve"]

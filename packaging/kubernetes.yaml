@@ -12,6 +12,7 @@ spec:
   ports:
     - {name: https, port: 7101}
     - {name: peer, port: 7201}
+    - {name: probes, port: 7301}
 ---
 # The address for applications. It lists ready nodes only.
 apiVersion: v1
@@ -104,6 +105,8 @@ spec:
             - {name: HOLDFAST_NODE__NAME, value: "$(POD)"}
             - {name: HOLDFAST_HTTP__ADVERTISE, value: "$(POD_HOST):7101"}
             - {name: HOLDFAST_PEER__ADVERTISE, value: "$(POD_HOST):7201"}
+            # Not in the ConfigMap: a pod of 0.1.1 reads that too, and would refuse the key.
+            - {name: HOLDFAST_HTTP__PROBE_PORT, value: "7301"}
             - {name: HOLDFAST_STOP_DELAY_MS, value: "6000"}
             # Refuse new orders before the kernel kills the pod at its memory limit.
             - {name: HOLDFAST_MEMORY__USED_PERCENT_MAX, value: "85"}
@@ -114,23 +117,24 @@ spec:
           ports:
             - {name: https, containerPort: 7101}
             - {name: peer, containerPort: 7201}
+            - {name: probes, containerPort: 7301}
           # A rolling update goes on only when every shard runs on the new pod. The threshold is
           # weeks, because a restart does not help a pod that waits for its cluster. A pod whose disk
           # runs short must start, because it still confirms paid orders.
           startupProbe:
-            httpGet: {path: "/readyz?exclude=disk-space", port: 7101, scheme: HTTPS}
+            httpGet: {path: "/readyz?exclude=disk-space", port: 7301, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1000000
           # With plain /readyz here, one paused shard would take every pod out of the Service.
           readinessProbe:
-            httpGet: {path: "/readyz?shards=any", port: 7101, scheme: HTTPS}
+            httpGet: {path: "/readyz?shards=any", port: 7301, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
           # With /readyz here, a lost quorum would restart every node.
           livenessProbe:
-            httpGet: {path: /livez, port: 7101, scheme: HTTPS}
+            httpGet: {path: /livez, port: 7301, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6

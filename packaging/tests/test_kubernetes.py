@@ -12,7 +12,19 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from pods import BINARY, DOMAIN, JOB_TEMPLATE, MANIFESTS, PACKAGING, STATEFUL_SET, Pods, url
+from pods import (
+    BINARY,
+    CONTAINER,
+    DOMAIN,
+    JOB_TEMPLATE,
+    MANIFEST,
+    MANIFESTS,
+    PACKAGING,
+    STATEFUL_SET,
+    Pods,
+    environment,
+    url,
+)
 from seaweed import seaweed
 from servers import Process, run
 
@@ -62,6 +74,14 @@ def listed_voters(pods: Pods) -> tuple[int, ...]:
 def test_manifest_matches_the_kubernetes_schema() -> None:
     validator = Path(sys.executable).with_name("kubernetes-validate")
     subprocess.run([validator, "--strict", *MANIFESTS], check=True)
+
+
+def test_probes_have_a_port_that_older_pods_do_not_see() -> None:
+    port = int(environment("holdfast-0", CONTAINER)["HOLDFAST_HTTP__PROBE_PORT"])
+    assert {"name": "probes", "containerPort": port} in CONTAINER["ports"]
+    for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
+        assert CONTAINER[probe]["httpGet"]["port"] == port
+    assert "probe_port" not in MANIFEST.read_text()
 
 
 def test_stateful_set_keeps_every_hold_through_each_event(pods: Pods) -> None:
