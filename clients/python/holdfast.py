@@ -43,10 +43,20 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, fields, replace
 from itertools import islice
-from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeGuard, TypeVar, cast
+from typing import (
+    Any,
+    Concatenate,
+    Generic,
+    Literal,
+    ParamSpec,
+    TypedDict,
+    TypeGuard,
+    TypeVar,
+    cast,
+)
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 __all__ = [
@@ -102,6 +112,10 @@ _P = ParamSpec("_P")
 _T = TypeVar("_T")
 # The items or the hold that a call names. A pause can stall all calls with the same subject.
 _Subject = frozenset[str]
+# An urgent call continues a purchase. Each lane has its own batches, slots and turns to dial, so
+# that a confirm never waits behind new placements.
+_Lane = Literal["urgent", "ordinary"]
+_LANES: Sequence[_Lane] = ("urgent", "ordinary")
 
 _BATCH_MAX = 500
 _BATCHES_IN_FLIGHT = 2
@@ -133,9 +147,11 @@ _LOGGED_SALES_MAX = 5
 _QUERY_BYTES_MAX = 7_000
 _IDLE_SECONDS = 30.0
 _CONNECT_SECONDS_MAX = 1.0
-# The most connections that are being opened to one node. A TLS handshake costs a node as much as
-# eight requests, and a slow node finds every connection busy.
+# The most connections that one lane is opening to one node. A TLS handshake costs a node as much
+# as eight requests, and a slow node finds every connection busy.
 _DIALS_MAX = 4
+# The most idle connections to one node that are left to urgent calls. Each costs one more dial.
+_RESERVE_MAX = 4
 # The longest wait for a turn to dial. It leaves a default attempt the time for the dial itself.
 _DIAL_WAIT_SECONDS_MAX = 0.8
 _CROWDED = "earlier connections to this node are still being opened"
@@ -195,7 +211,9 @@ _HOLDS_BATCH = "/v1/holds:batch"
 _STOCK_BATCH = "/v1/adjustments:batch"
 _SUBJECT_IN_PATH = re.compile("/v1/(?:items|holds)/([^/?]+)")
 # The calls under these paths concern a hold, an order or a key that exists already.
-_SETTLING_PATHS = ("/v1/holds/", "/v1/orders/", "/v1/receipts/")
+_URGENT_PATHS = ("/v1/holds/", "/v1/orders/", "/v1/receipts/")
+# A `POST` to these paths may be a new placement.
+_PLACEMENT_PATH = re.compile("/v1/(orders|items/[^/]+/holds|holds:batch)")
 # Each name is a member that a node has in every success of these routes under /v1/.
 _MARKS = {
     "extends_left": re.compile("POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+"),
@@ -835,6 +853,10 @@ class _Attempt:
         """Returns whether the node has answered that a shard did not decide the call."""
         return self.kind in ("retry", "unanswered") and self.body.get("type") in _STALL_TYPES
 
+    def is_failure(self) -> bool:
+        """Returns whether the next attempt should go to another node."""
+        return self.kind in ("retry", "unanswered") or self.lacks_token()
+
     def is_decided(self) -> bool:
         """Returns whether the answer shows that the node has reached the call's shards."""
         return self.kind == "ok" or self.body.get("status") == 409
@@ -854,19 +876,26 @@ class _Call:
     key: str | None = None
     if_match: str | None = None
     # The call finds out what an earlier request did.
-    is_urgent: bool = False
+    resolves_doubt: bool = False
     # The time until which the node may hold its answer back.
     wait_ends: float | None = None
     # The subject, if the path does not name all of it.
     names: _Subject = frozenset()
     # The deadline for the node in seconds, if it is less than the attempt's time.
     answer_within: float = math.inf
-    # The call places a purchase whose buyer has paid.
-    is_paid: bool = False
+    # The call is urgent although its path does not say so, like the placement of a paid purchase.
+    is_marked_urgent: bool = False
 
-    def is_settling(self) -> bool:
-        """Returns whether the call finishes earlier work, and so needs no token for a retry."""
-        return self.is_paid or self.path.startswith(_SETTLING_PATHS)
+    def is_urgent(self) -> bool:
+        """Returns whether the call continues a purchase. Its retries need no token."""
+        reacquires = self.body is not None and self.body.get("reacquire") is True
+        return self.is_marked_urgent or reacquires or self.path.startswith(_URGENT_PATHS)
+
+    def lane(self) -> _Lane:
+        return "urgent" if self.is_urgent() else "ordinary"
+
+    def may_place(self) -> bool:
+        return self.method == "POST" and _PLACEMENT_PATH.fullmatch(self.path) is not None
 
     def subject(self) -> _Subject:
         """Returns the items or the hold that the call concerns. Empty if that is not known."""
@@ -903,7 +932,7 @@ class _Placement:
 
     def void(self) -> _Call:
         path = f"/v1/receipts/{_segment('key', self.key)}/void"
-        return _Call("POST", path, self.scope, self.key, is_urgent=True, names=self.items())
+        return _Call("POST", path, self.scope, self.key, resolves_doubt=True, names=self.items())
 
 
 @dataclass(frozen=True)
@@ -940,8 +969,8 @@ class _Turn:
     deadline: float
     # A request that is still queued at this time is not sent: its answer might come too late.
     send_by: float
-    # The attempt settles an earlier one, and so goes before new calls.
-    is_urgent: bool
+    # The attempt settles an earlier one, and so goes before the new calls of its lane.
+    goes_first: bool
     # The nodes that cannot serve the call.
     avoid: frozenset[int] = frozenset()
     # The call may be sent again after an unanswered attempt.
@@ -951,7 +980,8 @@ class _Turn:
 # Makes one attempt.
 _Sender = Callable[[_Turn], Awaitable[_Attempt]]
 _UNSENT = _Attempt("retry", "not sent: earlier requests of this client are still unanswered")
-_PROBE = _Call("GET", "/livez")
+# An overloaded node accepts few connections, so a probe may borrow a reserved one.
+_PROBE = _Call("GET", "/livez", is_marked_urgent=True)
 _VANISHED = "the node does not answer a probe"
 
 
@@ -986,6 +1016,111 @@ class _RetryBudget:
         return self.take(_TOKENS_MAX / 2)
 
 
+class _Reserve:
+    """The number of idle connections to each node that only urgent calls may take.
+
+    An overloaded node closes the connection of each placement that it sheds, and accepts few new
+    ones. The size is the most purchases that have been under way at one time, up to `_RESERVE_MAX`.
+    A client with one call at a time therefore needs two connections, and one that never buys, one.
+    Threads share the reserve without a lock: a later attempt repairs a lost update of the size.
+    """
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._attempts: set[object] = set()
+
+    @contextmanager
+    def counting(self, call: _Call) -> Iterator[None]:
+        """Counts an attempt while it is under way, if it is part of a purchase."""
+        attempt = object()
+        if self.size < _RESERVE_MAX and (call.may_place() or call.is_urgent()):
+            self._attempts.add(attempt)
+            self.size = min(max(self.size, len(self._attempts)), _RESERVE_MAX)
+        try:
+            yield
+        finally:
+            self._attempts.discard(attempt)
+
+
+class _Pool(ABC, Generic[_T]):
+    """The idle connections to one node, and its dials. It neither waits nor takes a lock."""
+
+    def __init__(self, reserve: _Reserve) -> None:
+        self._reserve = reserve
+        # Each connection, after the time since which it is idle. The oldest comes first.
+        self.idle: list[tuple[float, _T]] = []
+        # The connections that urgent calls have taken from `idle`.
+        self._lent: set[_T] = set()
+        self._dials = dict.fromkeys(_LANES, 0)
+        self._dial_failed_at = -math.inf
+
+    @abstractmethod
+    def _is_open(self, connection: _T) -> bool: ...
+
+    @abstractmethod
+    def _close(self, connection: _T) -> None: ...
+
+    @abstractmethod
+    def wake_next(self, lane: _Lane) -> None:
+        """Wakes the lane's first request that waits for a connection or for a turn to dial."""
+
+    def has_idle(self, lane: _Lane) -> bool:
+        return len(self.idle) > self._withheld_from(lane)
+
+    def serves_urgent_calls(self) -> bool:
+        """Returns whether an urgent call finds a connection now, or when another has ended."""
+        return bool(self.idle or self._lent)
+
+    def reuse(self, lane: _Lane) -> _T | None:
+        """Takes an idle connection. The newest ones are reserved, so the reserve stays fresh."""
+        while len(self.idle) > (withheld := self._withheld_from(lane)):
+            since, connection = self.idle.pop(-1 - withheld)
+            if time.monotonic() - since < _IDLE_SECONDS and self._is_open(connection):
+                if lane == "urgent":
+                    self._lent.add(connection)
+                return connection
+            self._close(connection)
+        return None
+
+    def may_dial(self, lane: _Lane) -> bool:
+        """Returns whether the lane has a turn to dial.
+
+        While dials fail, an urgent call is served sooner by the connection of another one.
+        """
+        is_failing = time.monotonic() - self._dial_failed_at < _SUSPECT_SECONDS
+        if lane == "urgent" and self._lent and is_failing:
+            return False
+        return self._dials[lane] < _DIALS_MAX
+
+    def begin_dial(self, lane: _Lane) -> None:
+        self._dials[lane] += 1
+
+    def end_dial(self, lane: _Lane, has_connected: bool) -> None:
+        self._dials[lane] -= 1
+        self._dial_failed_at = -math.inf if has_connected else time.monotonic()
+        self.wake_next(lane)
+
+    def give_back(self, connection: _T, is_reusable: bool) -> None:
+        self._lent.discard(connection)
+        if is_reusable:
+            self.idle.append((time.monotonic(), connection))
+        else:
+            self._close(connection)
+        # An urgent call may have waited for this connection, and must now take it or dial.
+        self.wake_next("urgent")
+        if self.has_idle("ordinary"):
+            self.wake_next("ordinary")
+
+    def close_idle(self, lane: _Lane = "urgent") -> None:
+        """Closes the idle connections that the lane may take, by default all."""
+        while self.has_idle(lane):
+            _, connection = self.idle.pop(0)
+            self._close(connection)
+
+    def _withheld_from(self, lane: _Lane) -> int:
+        return 0 if lane == "urgent" else self._reserve.size
+
+
 @dataclass
 class _Liveness:
     """The times of a node's last signs of life and of death. Threads share them without a lock."""
@@ -995,6 +1130,14 @@ class _Liveness:
     probed_at: float = -math.inf
     # The node left a probe unanswered, and another node answered one.
     vanished_at: float = -math.inf
+    # The start of the last request that the node decided on a connection that stayed open.
+    served_at: float = -math.inf
+    # The last failure that an urgent call would meet too.
+    failed_at: float = -math.inf
+
+    def is_serving(self) -> bool:
+        """Returns whether the client has a working connection to the node, idle or in use."""
+        return self.served_at > max(self.failed_at, time.monotonic() - _IDLE_SECONDS)
 
     def is_suspect(self) -> bool:
         return self.timed_out_at > max(self.answered_at, time.monotonic() - _SUSPECT_SECONDS)
@@ -1031,6 +1174,8 @@ class _Stall:
 
     ends: float
     node: int
+    # The index of the node that has last reported the stall.
+    reporter: int
 
 
 class _Stalls:
@@ -1044,11 +1189,11 @@ class _Stalls:
         self._by_subject: dict[_Subject, _Stall] = {}
         self._all_end = 0.0
 
-    def add(self, subject: _Subject, node: int) -> _Stall:
+    def add(self, subject: _Subject, node: int, reporter: int) -> _Stall:
         if len(self._by_subject) >= _STALLS_MAX:
             self._by_subject = {}
         self._all_end = time.monotonic() + _STALL_SECONDS
-        stall = self._by_subject[subject] = _Stall(self._all_end, node)
+        stall = self._by_subject[subject] = _Stall(self._all_end, node, reporter)
         return stall
 
     def is_empty(self) -> bool:
@@ -1076,7 +1221,7 @@ class _Batch:
 
 
 class _BatchQueue:
-    """Decides which attempts leave together, and when. It does no I/O and takes no lock.
+    """Decides which attempts of one lane leave together, and when. It does no I/O and has no lock.
 
     An attempt waits while `_BATCHES_IN_FLIGHT` batches carry its subject, or as many linger.
     A stalled subject has batches of its own, which never linger.
@@ -1597,7 +1742,8 @@ class _BaseClient(ABC):
 
     @abstractmethod
     def _reset(self) -> None:
-        """Gives the client an empty queue and no connections."""
+        """Gives the client empty queues, an empty reserve and no connections."""
+        self._reserve = _Reserve()
 
     @abstractmethod
     async def _transmit(
@@ -1609,8 +1755,12 @@ class _BaseClient(ABC):
         """
 
     @abstractmethod
-    def _close_idle(self, node: int) -> None:
-        """Closes the unused connections to a node."""
+    def _pool(self, node: int) -> _Pool[Any]:
+        """Returns the connections to a node, for reading only."""
+
+    @abstractmethod
+    def _close_idle(self, node: int, lane: _Lane) -> None:
+        """Closes the unused connections to a node that the lane may take."""
 
     @abstractmethod
     async def _join_batch(self, own: _Queued) -> bool:
@@ -1749,7 +1899,7 @@ class _BaseClient(ABC):
             operation = None if is_cart else {"op": "place", "key": key} | scope | body
         call = _Call("POST", path, body, _check_header("key", key), names=placement.items())
         if placement.is_paid or "confirm" in terms:
-            call = replace(call, is_paid=True)
+            call = replace(call, is_marked_urgent=True)
         attempt = self._sender(call, operation)
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
@@ -2453,9 +2603,8 @@ class _BaseClient(ABC):
         return _classify(409, problem, replayed=False)
 
     async def _read_hold(self, hold: Json, deadline: float) -> Json | None:
-        read, _ = await self._call(
-            _Call("GET", f"/v1/holds/{_segment('id', hold['id'])}", is_urgent=True), deadline
-        )
+        call = _Call("GET", f"/v1/holds/{_segment('id', hold['id'])}", resolves_doubt=True)
+        read, _ = await self._call(call, deadline)
         return read.body if read.kind == "ok" else None
 
     async def _checked_call(self, call: _Call, deadline: float) -> tuple[_Attempt, bool]:
@@ -2485,9 +2634,11 @@ class _BaseClient(ABC):
         time_to_answer = min((deadline - time.monotonic()) / 4, self._attempt_timeout)
         while time.monotonic() + 0.002 < deadline:
             # A call that is in doubt loses nothing by a late attempt.
-            is_urgent = doubt or call.is_urgent
-            send_by = deadline if is_urgent else deadline - time_to_answer
-            last = await attempt(_Turn(deadline, send_by, is_urgent, frozenset(avoid), idempotent))
+            goes_first = doubt or call.resolves_doubt
+            send_by = deadline if goes_first else deadline - time_to_answer
+            turn = _Turn(deadline, send_by, goes_first, frozenset(avoid), idempotent)
+            with self._reserve.counting(call):
+                last = await attempt(turn)
             doubt = doubt or last.kind == "unanswered" or last.is_foreign
             is_temporary = last.kind in ("retry", "unanswered")
             if is_temporary and "type" in last.body:
@@ -2532,7 +2683,7 @@ class _BaseClient(ABC):
         The pause leaves half of the time that is `left`, so that a slowed call still tries shortly
         before its end. A paused item is no overload, and must not use up the tokens of others.
         """
-        is_free = call.is_settling() or last.body.get("type") == "/problems/item-paused"
+        is_free = call.is_urgent() or last.body.get("type") == "/problems/item-paused"
         jitter = random.SystemRandom().uniform(1, 2)
         if not is_free and not self._budget.take():
             return min(_SLOWED_PAUSE_SECONDS * jitter, max(left / 2, _LAST_PAUSE_SECONDS))
@@ -2557,7 +2708,8 @@ class _BaseClient(ABC):
         if len(members) == 1:
             members[0].result = await self._send(members[0].call, members[0].turn)
             return
-        call = _Call("POST", _HOLDS_BATCH, {"operations": [it.operation for it in members]})
+        body = {"operations": [it.operation for it in members]}
+        call = _Call("POST", _HOLDS_BATCH, body, is_marked_urgent=members[0].call.is_urgent())
         if len(batch.subjects) == 1:
             call = replace(call, names=batch.subjects[0])
         else:
@@ -2567,7 +2719,7 @@ class _BaseClient(ABC):
         turn = _Turn(
             min(queued.turn.deadline for queued in members),
             min(queued.turn.send_by for queued in members),
-            any(queued.turn.is_urgent for queued in members),
+            any(queued.turn.goes_first for queued in members),
         )
         whole = await self._send(call, turn)
         if whole.kind != "ok" or whole.node is None:
@@ -2579,7 +2731,7 @@ class _BaseClient(ABC):
         if not any(result.is_stalled() for result in results):
             self._record_latency(whole.seconds)
         for queued, own in zip(members, results, strict=True):
-            result = self._steer(queued.subject, whole.node, own)
+            result = self._steer(queued.call, whole.node, own)
             # Only the answer to a single call has `Retry-After`.
             queued.result = None if result.slug == "too-many-requests" else result
 
@@ -2590,7 +2742,7 @@ class _BaseClient(ABC):
                 return _UNSENT
             now, subject = time.monotonic(), call.subject()
             stall = self._stalls.find(subject)
-            node = stall.node if stall else self._current
+            node = self._first_choice(call, turn, stall)
             until = min(turn.deadline, now + self._attempt_timeout)
             if call.wait_ends is not None:
                 # A retry waits only for the rest of the time.
@@ -2603,6 +2755,9 @@ class _BaseClient(ABC):
                 headers["idempotency-key"] = call.key
             if call.if_match is not None:
                 headers["if-match"] = call.if_match
+            if call.is_urgent() and call.may_place():
+                # A balancer sees no body, and would count the request as a new placement.
+                headers["holdfast-urgent"] = "true"
             while node in turn.avoid:
                 node = self._current = (node + 1) % len(self._nodes)
                 if stall:
@@ -2613,12 +2768,30 @@ class _BaseClient(ABC):
                 watch = _Watch(node, now, now if stall else now + self._patience, until)
             last = await self._ask(node, call, headers, until, watch)
             seconds = time.monotonic() - now
+            if not last.is_failure() and self._pool(node).serves_urgent_calls():
+                liveness = self._liveness[node]
+                liveness.served_at = max(liveness.served_at, now)
             if call.path == _HOLDS_BATCH and last.kind == "ok":
                 # Only the operations' own results say how the node has served them.
                 return replace(last, node=node, seconds=seconds)
             if subject and call.method == "POST" and last.is_decided():
                 self._record_latency(seconds)
-            return self._steer(subject, node, last)
+            return self._steer(call, node, last)
+
+    def _first_choice(self, call: _Call, turn: _Turn, stall: _Stall | None) -> int:
+        """Returns the node whose turn it is, unless an urgent call has a connection to another.
+
+        Shed placements move the rotation on, to nodes that may accept no connection.
+        """
+        due = stall.node if stall else self._current
+        count = len(self._nodes)
+        if count == 1 or not call.is_urgent():
+            return due
+        avoid = turn.avoid | {stall.reporter} if stall else turn.avoid
+        rotation = [(due + step) % count for step in range(count)]
+        serving = [it for it in rotation if it not in avoid and self._liveness[it].is_serving()]
+        with_idle = [it for it in serving if self._pool(it).has_idle("urgent")]
+        return (with_idle or serving or [due])[0]
 
     async def _ask(
         self, node: int, call: _Call, headers: Mapping[str, str], until: float, watch: _Watch | None
@@ -2632,8 +2805,11 @@ class _BaseClient(ABC):
             liveness.answered_at = now
         elif liveness.answered_at < sent_at and now >= min(sent_at + _TIMEOUT_SECONDS_MIN, until):
             liveness.timed_out_at = now
-            # Each of them could cost another timeout.
-            self._close_idle(node)
+            if call.is_urgent():
+                liveness.failed_at = now
+            # Each of them could cost another timeout. An ordinary call leaves the reserve, because
+            # it may only have waited for an overloaded node to accept its connection.
+            self._close_idle(node, call.lane())
         return last
 
     async def _has_vanished(self, watch: _Watch) -> bool:
@@ -2674,16 +2850,20 @@ class _BaseClient(ABC):
     def _record_latency(self, seconds: float) -> None:
         self._latencies = (*self._latencies, seconds)[-_LATENCIES_KEPT:]
 
-    def _steer(self, subject: _Subject, node: int, attempt: _Attempt) -> _Attempt:
+    def _steer(self, call: _Call, node: int, attempt: _Attempt) -> _Attempt:
         """Chooses the nodes for later attempts. Returns the attempt with its node.
 
         A stall moves only its own subject, because the node may serve all others and the next one
         may be dead. The others follow once another node decides that subject.
         """
-        is_failing = attempt.kind in ("retry", "unanswered") or attempt.lacks_token()
+        is_failing = attempt.is_failure()
+        subject = call.subject()
         stall = self._stalls.find(subject)
-        if subject and attempt.is_stalled():
-            stall = self._stalls.add(subject, stall.node if stall else node)
+        is_stalled = bool(subject) and attempt.is_stalled()
+        if is_failing and not is_stalled and self._deters_urgent_calls(call, node, attempt):
+            self._liveness[node].failed_at = time.monotonic()
+        if is_stalled:
+            stall = self._stalls.add(subject, stall.node if stall else node, reporter=node)
         elif is_failing and self._current == node:
             self._current = self._following(node)
         elif stall and attempt.is_decided():
@@ -2691,6 +2871,13 @@ class _BaseClient(ABC):
         if is_failing and stall and stall.node == node:
             stall.node = self._following(node)
         return replace(attempt, node=node)
+
+    def _deters_urgent_calls(self, call: _Call, node: int, failure: _Attempt) -> bool:
+        """Returns false for the failures of an overloaded node that still serves urgent calls."""
+        if not call.is_urgent():
+            return not (failure.is_silent or failure.back_off)
+        is_failed_dial = failure.is_silent and failure.kind == "retry"
+        return not (is_failed_dial and self._pool(node).serves_urgent_calls())
 
 
 async def _awaited(result: object) -> object:
@@ -2947,54 +3134,62 @@ class _BaseEvents(ABC):
         return page
 
 
-class _ProcessState:
-    """The connections, lock and queue of a client, which two processes must never share."""
+class _SocketPool(_Pool["_Connection"]):
+    """A pool whose threads wait on the client's lock."""
 
-    def __init__(self, node_count: int, stalls: _Stalls) -> None:
-        self.pid: int | None = os.getpid()
-        mutex = threading.RLock()
-        self.lock = threading.Condition(mutex)
-        self.idle: list[list[tuple[float, _Connection]]]
-        self.idle = [[] for _ in range(node_count)]
-        self.dials = [0] * node_count
-        # Signals that a connection to the node has become idle, or that a dial has ended.
-        self.vacancies = [threading.Condition(mutex) for _ in range(node_count)]
-        self.queue = _BatchQueue(stalls)
-        _STATES.add(self)
-
-    def reuse(self, node: int) -> _Connection | None:
-        with self.lock:
-            while self.idle[node]:
-                since, connection = self.idle[node].pop()
-                if time.monotonic() - since < _IDLE_SECONDS and _is_open(connection.sock):
-                    return connection
-                connection.close()
-        return None
+    def __init__(self, reserve: _Reserve, mutex: threading.RLock) -> None:
+        super().__init__(reserve)
+        self._mutex = mutex
+        # Each signals that a connection has become idle, or that a dial has ended.
+        self._vacancies = {lane: threading.Condition(mutex) for lane in _LANES}
 
     def reuse_or_dial(
-        self, node: int, dial: Callable[[], _Connection], until: float
+        self, lane: _Lane, dial: Callable[[], _Connection], until: float
     ) -> _Connection:
         """Waits for an idle connection or for a turn to dial, whichever comes first."""
         ends = min(until, time.monotonic() + _DIAL_WAIT_SECONDS_MAX)
-        with self.lock:
-            while not (connection := self.reuse(node)) and self.dials[node] >= _DIALS_MAX:
+        with self._mutex:
+            while not (connection := self.reuse(lane)) and not self.may_dial(lane):
                 if (left := ends - time.monotonic()) <= 0:
                     raise TimeoutError(_CROWDED)
-                self.vacancies[node].wait(next(_slices(left)))
+                self._vacancies[lane].wait(next(_slices(left)))
             if connection:
                 return connection
-            self.dials[node] += 1
+            self.begin_dial(lane)
         try:
-            return dial()
+            connection = dial()
+            return connection
         finally:
-            with self.lock:
-                self.dials[node] -= 1
-                self.vacancies[node].notify()
+            with self._mutex:
+                self.end_dial(lane, has_connected=connection is not None)
 
-    def keep(self, node: int, connection: _Connection) -> None:
-        with self.lock:
-            self.idle[node].append((time.monotonic(), connection))
-            self.vacancies[node].notify()
+    def wake_next(self, lane: _Lane) -> None:
+        self._vacancies[lane].notify()
+
+    def _is_open(self, connection: _Connection) -> bool:
+        """Returns false if the node has closed a connection. A request on it would be in doubt."""
+        try:
+            connection.sock.setblocking(False)
+            # The method of a TLS socket takes no flags.
+            socket.socket.recv(connection.sock, 1, socket.MSG_PEEK)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
+
+    def _close(self, connection: _Connection) -> None:
+        connection.close()
+
+
+class _ProcessState:
+    """The connections, lock and queues of a client, which two processes must never share."""
+
+    def __init__(self, node_count: int, stalls: _Stalls, reserve: _Reserve) -> None:
+        self.pid: int | None = os.getpid()
+        mutex = threading.RLock()
+        self.lock = threading.Condition(mutex)
+        self.pools = [_SocketPool(reserve, mutex) for _ in range(node_count)]
+        self.queues = {lane: _BatchQueue(stalls) for lane in _LANES}
+        _STATES.add(self)
 
     def wait_for(self, is_ready: Callable[[], bool], seconds: float) -> bool:
         """Returns false after `seconds`. The caller holds the lock."""
@@ -3005,7 +3200,8 @@ class _ProcessState:
 
         The caller holds the lock.
         """
-        while not own.taken and (seconds := self.queue.seconds_to_room(own.subject)) > 0:
+        queue = self.queues[own.call.lane()]
+        while not own.taken and (seconds := queue.seconds_to_room(own.subject)) > 0:
             left = own.turn.send_by - time.monotonic()
             if left <= 0:
                 return False
@@ -3013,10 +3209,8 @@ class _ProcessState:
         return True
 
     def close_idle(self) -> None:
-        closing, self.idle = self.idle, [[] for _ in self.idle]
-        for idle in closing:
-            for _, connection in idle:
-                connection.close()
+        for pool in self.pools:
+            pool.close_idle()
 
     def abandon(self) -> None:
         """Runs in a child, without the lock, whose owner may not exist there.
@@ -3025,17 +3219,6 @@ class _ProcessState:
         """
         self.pid = None
         self.close_idle()
-
-
-def _is_open(idle: socket.socket) -> bool:
-    """Returns false if the node has closed a connection. A request on it would be in doubt."""
-    try:
-        idle.setblocking(False)
-        # The method of a TLS socket takes no flags.
-        socket.socket.recv(idle, 1, socket.MSG_PEEK)
-    except OSError as error:
-        return isinstance(error, BlockingIOError)
-    return False
 
 
 def _abandon_all() -> None:
@@ -3151,7 +3334,8 @@ class _SocketClient(_BaseClient):
     """Waits by blocking the calling thread, so its coroutines never suspend."""
 
     def _reset(self) -> None:
-        self._state = _ProcessState(len(self._nodes), self._stalls)
+        super()._reset()
+        self._state = _ProcessState(len(self._nodes), self._stalls, self._reserve)
         self._last_socket: socket.socket | None = None
         self._interrupted = False
 
@@ -3165,7 +3349,7 @@ class _SocketClient(_BaseClient):
         # A fork from C, as in uWSGI, runs no handler of `os.register_at_fork`.
         if state.pid != os.getpid():
             state.abandon()
-            state = self._state = _ProcessState(len(self._nodes), self._stalls)
+            state = self._state = _ProcessState(len(self._nodes), self._stalls, self._reserve)
         return state
 
     def close(self) -> None:
@@ -3196,24 +3380,25 @@ class _SocketClient(_BaseClient):
     async def _join_batch(self, own: _Queued) -> bool:
         """Sends at once if there is room; otherwise the next sender takes all waiting callers."""
         state = self._own_state()
+        queue = state.queues[own.call.lane()]
         with state.lock:
-            state.queue.add(own)
+            queue.add(own)
             has_turn = False
             try:
                 has_turn = state.wait_for_room(own)
             finally:
                 if not has_turn and not own.taken:
-                    state.queue.remove(own)
+                    queue.remove(own)
             if not has_turn:
                 return False
             if own.taken:
                 return state.wait_for(lambda: own.finished, math.inf)
-            batch = state.queue.take(own)
+            batch = queue.take(own)
         try:
             await self._send_batch(batch)
         finally:
             with state.lock:
-                state.queue.finish(batch)
+                queue.finish(batch)
                 state.lock.notify_all()
         return True
 
@@ -3221,36 +3406,33 @@ class _SocketClient(_BaseClient):
         self, node: int, call: _Call, headers: Mapping[str, str], until: float, watch: _Watch | None
     ) -> _Attempt:
         url, state = self._nodes[node], self._own_state()
+        pool = state.pools[node]
+        lane = call.lane()
         # A blocking dial cannot be watched, so a probe that is due goes first.
-        if watch and not state.idle[node] and await self._has_vanished(watch):
+        if watch and not pool.has_idle(lane) and await self._has_vanished(watch):
             return _Attempt("retry", f"{url.netloc}: {_VANISHED}", is_silent=True)
         try:
-            connection = state.reuse_or_dial(node, lambda: self._connect(url, until), until)
+            connection = pool.reuse_or_dial(lane, lambda: self._connect(url, until), until)
         except OSError as error:
             return _Attempt("retry", f"{url.netloc}: {error}", is_silent=True)
         if watch:
             connection.has_vanished = lambda: self._should_leave(watch, connection)
         self._last_socket = connection.sock
-        if self._interrupted:
-            connection.close()
-            raise _Interrupted
+        is_reusable = False
         try:
+            if self._interrupted:
+                raise _Interrupted
             connection.wait_seconds = max(until - time.monotonic(), 0) + _GRACE_SECONDS
             connection.request(call.method, url.path + call.path, call.data(), headers)
             response = connection.getresponse()
             text = response.read(_ANSWER_BYTES_MAX)
+            is_reusable = response.isclosed() and not response.will_close
         except (OSError, http.client.HTTPException) as error:
-            connection.close()
             return _Attempt("unanswered", f"{url.netloc}: {error}", is_silent=True)
-        except _Interrupted:
-            connection.close()
-            raise
         finally:
             connection.has_vanished = None
-        if response.will_close or not response.isclosed():
-            connection.close()
-        else:
-            state.keep(node, connection)
+            with state.lock:
+                pool.give_back(connection, is_reusable)
         return _answer(call, response.status, text, response.getheader)
 
     def _should_leave(self, watch: _Watch, connection: _Connection) -> bool:
@@ -3259,12 +3441,13 @@ class _SocketClient(_BaseClient):
         self._last_socket = connection.sock
         return has_vanished or self._interrupted
 
-    def _close_idle(self, node: int) -> None:
+    def _pool(self, node: int) -> _SocketPool:
+        return self._own_state().pools[node]
+
+    def _close_idle(self, node: int, lane: _Lane) -> None:
         state = self._own_state()
         with state.lock:
-            while state.idle[node]:
-                _, connection = state.idle[node].pop()
-                connection.close()
+            state.pools[node].close_idle(lane)
 
     def _connect(self, url: SplitResult, until: float) -> _Connection:
         timeout = min(max(until - time.monotonic(), 0.001), _CONNECT_SECONDS_MAX)

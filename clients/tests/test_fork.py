@@ -36,12 +36,12 @@ def test_workers_get_their_own_holds_and_leave_the_parents_connection_open(nodes
     shop = Shop(nodes, 100)
     client = Client(nodes[0], tenant=shop.tenant, timeout=60, attempt_timeout=30)
     client.availability("x", linearizable=True)
-    [[(_, connection)]] = client._sockets._state.idle
+    [(_, connection)] = client._sockets._state.pools[0].idle
     buyers = [[f"{worker}-{n}" for n in range(20)] for worker in "ab"]
     workers = [start_worker(FORKS[fork], client, each) for each in buyers]
     assert [os.waitpid(pid, 0)[1] for pid in workers] == [0, 0]
     assert client.availability("x", linearizable=True)["held"] == 40
-    assert client._sockets._state.idle[0][0][1] is connection
+    assert client._sockets._state.pools[0].idle[0][1] is connection
 
 
 def test_worker_does_not_wait_for_the_requests_of_its_parents_threads(nodes):
