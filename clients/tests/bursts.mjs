@@ -3,9 +3,12 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { on, once } from "node:events";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { createServer as createTcpServer } from "node:net";
 import { test } from "node:test";
 import { Client } from "holdfast-client";
 
+const load = createRequire(new URL("../../.ci/", import.meta.url));
 const PATIENT = { timeoutMs: 60_000, attemptTimeoutMs: 60_000 };
 
 /** Starts a server. `next` resolves to its next request, which waits for `answer` or `drop`. */
@@ -43,17 +46,17 @@ test("waits for events and other calls never wait for each other", async (t) => 
 test("a reader that is aborted in the queue sends nothing and keeps no slot", async (t) => {
   const { url, next } = await serve(t);
   const client = new Client(url, { ...PATIENT, inFlightMax: 1 });
-  const first = client.confirm("h", { key: "a" });
+  const first = client.request("POST", "/v1/any", {}, "a");
   const stop = new AbortController();
   const page = client.events({ follow: false, signal: stop.signal }).pages().next();
-  const last = client.confirm("h", { key: "b" });
+  const last = client.request("POST", "/v1/any", {}, "b");
   stop.abort();
   assert.equal((await page).done, true);
   for (const [key, call] of Object.entries({ a: first, b: last })) {
     const request = await next();
     assert.equal(request.key, key);
     request.answer();
-    assert.equal((await call).outcome, "done");
+    await call;
   }
 });
 
@@ -79,7 +82,9 @@ test("a call that was sent once stays unknown, and so does one with `again`", as
   const client = new Client(url, { timeoutMs: 1_500, attemptTimeoutMs: 9_000, inFlightMax: 1 });
   const calls = [{ key: "a" }, { key: "b" }, { key: "c" }, { key: "d", again: true }];
   const results = Promise.all(calls.map((options) => client.confirm("h", options)));
-  const placed = client.place("x", { key: "e" });
+  // An exchange is urgent, and so waits behind the confirms.
+  const exchange = { key: "e", returns: { hold: "h", quantity: 1 }, confirm: true };
+  const placed = client.place("x", exchange);
   (await next()).drop();
   const outcomes = [...(await results), await placed].map((it) => it.reason ?? it.outcome);
   assert.deepEqual(outcomes, ["unknown", "unknown", "unavailable", "unknown", "unavailable"]);
@@ -99,6 +104,46 @@ test("a process without a free descriptor has sent nothing", async (t) => {
   const result = JSON.parse(execFileSync("sh", limited, { cwd: import.meta.dirname }));
   assert.equal(result.reason, "unavailable", result.detail);
   assert.match(result.detail, /EMFILE/);
+});
+
+test("a dispatcher that may look at each request gets each", async (t) => {
+  const { Agent, Pool, getGlobalDispatcher, setGlobalDispatcher } = load("undici");
+  const usual = getGlobalDispatcher();
+  t.after(() => setGlobalDispatcher(usual));
+  const { url, next } = await serve(t);
+  const client = new Client(url, PATIENT);
+  const mark = (dispatch) => (options, handler) =>
+    dispatch({ ...options, headers: { ...options.headers, seen: "yes" } }, handler);
+  class Subclass extends Agent {
+    dispatch(options, handler) {
+      return mark(super.dispatch.bind(this))(options, handler);
+    }
+  }
+  const factory = (origin) => new Pool(origin).compose(mark);
+  const watchers = [new Agent().compose(mark), new Subclass(), new Agent({ factory })];
+  const seen = [];
+  // The plain agent leaves the client a connection of its own, which it must give up.
+  for (const dispatcher of [new Agent(), ...watchers]) {
+    setGlobalDispatcher(dispatcher);
+    const call = client.confirm("h", { key: "k" });
+    const { headers, answer } = await next();
+    seen.push(headers.seen);
+    answer();
+    assert.equal((await call).outcome, "done");
+  }
+  assert.deepEqual(seen, [undefined, "yes", "yes", "yes"]);
+});
+
+test("a request whose connection never opened was not sent, and its dial ends", async (t) => {
+  // The server never answers the handshake of TLS.
+  const server = createTcpServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close());
+  const client = new Client(`https://127.0.0.1:${server.address().port}`, { timeoutMs: 1_000 });
+  const call = client.confirm("h", { key: "k" });
+  const [socket] = await once(server, "connection");
+  await once(socket, "close", { signal: AbortSignal.timeout(8_000) });
+  assert.equal((await call).reason, "unavailable");
 });
 
 test("the bound must be a positive integer", () => {

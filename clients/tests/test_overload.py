@@ -158,8 +158,8 @@ def test_retry_after_a_reset_waits(shop: Shop, language: str) -> None:
 
 @each_language
 def test_slow_node_gets_few_handshakes_at_one_time(shop: Shop, language: str) -> None:
-    # TypeScript cannot see the end of a dial. Elsewhere, one lasts until the attempt's end.
-    dial_seconds = 0.015 if language == "typescript" else 0.4
+    # A dial lasts until the attempt's end.
+    dial_seconds = 0.4
     began: list[float] = []
     with (
         Conductor({"/begin/0": lambda: began.append(time.monotonic())}) as conductor,

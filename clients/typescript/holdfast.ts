@@ -609,7 +609,8 @@ export interface ClientOptions {
   /** Bounds one attempt. Defaults to 2,000. */
   attemptTimeoutMs?: number;
   /**
-   * Bounds the requests in flight, apart from waits for events. Defaults to 128.
+   * Bounds the requests in flight, apart from waits for events. Defaults to 128. Calls that
+   * continue a purchase, such as confirms and voids, have as many again.
    * It has no effect in Cloudflare Workers, where no call waits for another.
    */
   inFlightMax?: number;
@@ -704,14 +705,20 @@ const DEADLINE_MS_MAX = 30_000;
 /** The node answers by the deadline; the answer then needs time to arrive. */
 const GRACE_MS = 50;
 /**
- * The most connections that are being opened to one node. A TLS handshake costs a node as much as
- * eight requests, and a slow node finds every connection busy.
+ * The most connections that one lane is opening to one node. A TLS handshake costs a node as much
+ * as eight requests, and a slow node finds every connection busy.
  */
 const DIALS_MAX = 4;
-/** `fetch` does not report a connection, so a dial counts until its answer, or for this long. */
-const DIAL_MS = 20;
-/** Node.js closes a connection that has been idle for this long. */
-const IDLE_MS = 4_000;
+/** The longest wait for a turn to dial. It leaves a default attempt the time to dial. */
+const DIAL_WAIT_MS_MAX = 800;
+/** The most idle connections to one node that are left to urgent calls. Each costs a dial. */
+const RESERVE_MAX = 4;
+/** The client's own connections stay open for this long, so that they outlast a card payment. */
+const IDLE_MS = 30_000;
+/** A hidden pool reports no connection, so a dial counts until its answer, or for this long. */
+const HIDDEN_DIAL_MS = 20;
+/** The pool of Node.js closes a connection that has been idle for this long. */
+const HIDDEN_IDLE_MS = 4_000;
 /** The tokens of a full retry budget: four calls can retry at full pace through a whole timeout. */
 const TOKENS_MAX = 100;
 const TOKENS_PER_SECOND = 10;
@@ -762,7 +769,9 @@ const UNSENT = "not sent: earlier requests of this client are still unanswered";
 const CROWDED = "earlier connections to this node are still being opened";
 const VANISHED = "the node does not answer a probe";
 /** The calls under these paths concern a hold, an order or a key that exists already. */
-const SETTLING_PATH = /^\/v1\/(?:holds|orders|receipts)\//;
+const URGENT_PATH = /^\/v1\/(?:holds|orders|receipts)\//;
+/** A `POST` to these paths may be a new placement. */
+const PLACEMENT_PATH = /^\/v1\/(?:orders|items\/[^/]+\/holds|holds:batch)$/;
 const HOLDS_BATCH = "/v1/holds:batch";
 const SUBJECT_IN_PATH = /^\/v1\/(?:items|holds)\/([^/?]+)/;
 const STOCK_BATCH = "/v1/adjustments:batch";
@@ -829,14 +838,21 @@ interface Attempt {
  */
 type Subject = string;
 
+/**
+ * An urgent call continues a purchase. Each lane has its own batches, slots and turns to dial, so
+ * that a confirm never waits behind new placements.
+ */
+const LANES = ["urgent", "ordinary"] as const;
+type Lane = (typeof LANES)[number];
+
 /** The times and the rank of one attempt. */
 interface Turn {
   /** The end of the call. */
   deadline: number;
   /** A request that is still queued at this time is not sent: its answer might come too late. */
   sendBy: number;
-  /** The attempt settles an earlier one, and so goes before new calls. */
-  isUrgent: boolean;
+  /** The attempt settles an earlier one, and so goes before the new calls of its lane. */
+  goesFirst: boolean;
   /** The nodes that cannot serve the call. */
   avoid: ReadonlySet<number>;
   /** The call may be sent again after an unanswered attempt. */
@@ -869,15 +885,15 @@ interface Call {
   repeatable?: boolean;
   signal?: AbortSignal | undefined;
   /** The call finds out what an earlier request did. */
-  isUrgent?: boolean;
+  resolvesDoubt?: boolean;
   /** The time until which the node may hold its answer back. */
   waitEnds?: number;
   /** The subject, if the path does not name all of it. */
   subject?: Subject;
   /** The deadline for the node, if it is less than the attempt's time. */
   answerWithinMs?: number;
-  /** The call places a purchase whose buyer has paid. */
-  isPaid?: boolean;
+  /** The call is urgent although its path does not say so, like a placement that is paid. */
+  isMarkedUrgent?: boolean;
 }
 
 /** One checked placement. */
@@ -991,9 +1007,22 @@ function isDecided({ kind, body }: Attempt): boolean {
   return kind === "ok" || body.status === 409;
 }
 
-/** Returns whether a call finishes earlier work, and so needs no token for a retry. */
-function isSettling({ isPaid, path }: Call): boolean {
-  return isPaid === true || SETTLING_PATH.test(path);
+/** Returns whether the next attempt should go to another node. */
+function isFailure(result: Attempt): boolean {
+  return result.kind === "retry" || result.kind === "unanswered" || lacksToken(result);
+}
+
+/** Returns whether a call continues a purchase. Its retries need no token. */
+function isUrgent({ isMarkedUrgent, body, path }: Call): boolean {
+  return isMarkedUrgent === true || body?.reacquire === true || URGENT_PATH.test(path);
+}
+
+function laneOf(call: Call): Lane {
+  return isUrgent(call) ? "urgent" : "ordinary";
+}
+
+function mayPlace({ method, path }: Call): boolean {
+  return method === "POST" && PLACEMENT_PATH.test(path);
 }
 
 function subjectOf({ subject, path }: Call): Subject {
@@ -1268,7 +1297,8 @@ function purchasePlacement(purchase: Purchase, { key, pay_within_ms }: CheckoutO
 function voidOf(placement: Placement): Call {
   const { key, scope } = placement;
   const path = `/v1/receipts/${segment("key", key)}/void`;
-  return { method: "POST", path, body: scope, key, isUrgent: true, subject: itemsOf(placement) };
+  const subject = itemsOf(placement);
+  return { method: "POST", path, body: scope, key, resolvesDoubt: true, subject };
 }
 
 function jointDelta(name: string, value: unknown): Json {
@@ -1529,17 +1559,14 @@ class WaitingLine<T> {
   }
 }
 
-/** The part of a turn that decides its place in a line. */
-type Rank = Pick<Turn, "sendBy" | "isUrgent">;
-
 /**
- * A bound on the requests in flight. Further ones wait in order, the urgent ones first.
+ * A bound on the requests in flight. Further ones wait in order, those in doubt first.
  * In workerd there is no bound, because a request that ends early would keep its slots for ever.
  */
 class Slots {
   readonly count: number;
   #free: number;
-  readonly #urgent = new WaitingLine<() => boolean>();
+  readonly #first = new WaitingLine<() => boolean>();
   readonly #others = new WaitingLine<() => boolean>();
 
   constructor(count: number) {
@@ -1552,13 +1579,13 @@ class Slots {
   }
 
   /** Resolves to whether a slot was taken before `sendBy`, and before `signal` aborted. */
-  take({ sendBy, isUrgent }: Rank, signal?: AbortSignal): boolean | Promise<boolean> {
+  take({ sendBy, goesFirst }: Turn, signal?: AbortSignal): boolean | Promise<boolean> {
     if (IS_WORKERD) return true;
     if (this.#free > 0) {
       this.#free--;
       return true;
     }
-    const { members } = isUrgent ? this.#urgent : this.#others;
+    const { members } = goesFirst ? this.#first : this.#others;
     return new Promise((resolve) => {
       const leave = (): void => {
         members.delete(offer);
@@ -1578,10 +1605,36 @@ class Slots {
 
   release(): void {
     if (IS_WORKERD) return;
-    for (let offer; (offer = this.#urgent.shift() ?? this.#others.shift()); ) {
+    for (let offer; (offer = this.#first.shift() ?? this.#others.shift()); ) {
       if (offer()) return;
     }
     this.#free++;
+  }
+}
+
+/** The bounds on one lane's requests in flight: on all of them, and on each subject's. */
+class LaneSlots {
+  readonly requests: Slots;
+  readonly #stalledShare: Slots;
+  /** The slots of each subject that has a request in flight. */
+  readonly #shares = new Map<Subject, Slots>();
+
+  constructor(count: number) {
+    this.requests = new Slots(count);
+    this.#stalledShare = new Slots(Math.ceil(count * ALL_STALLED_SHARE));
+  }
+
+  shareOf(subject: Subject, isStalled: boolean): Slots {
+    if (isStalled) return this.#stalledShare;
+    const share =
+      this.#shares.get(subject) ?? new Slots(Math.ceil(this.requests.count * ONE_SUBJECT_SHARE));
+    this.#shares.set(subject, share);
+    return share;
+  }
+
+  releaseShare(subject: Subject, share: Slots): void {
+    share.release();
+    if (this.#shares.get(subject)?.isIdle) this.#shares.delete(subject);
   }
 }
 
@@ -1589,6 +1642,8 @@ class Slots {
 interface Stall {
   ends: number;
   node: number;
+  /** The index of the node that has last reported the stall. */
+  reporter: number;
 }
 
 /**
@@ -1598,9 +1653,9 @@ interface Stall {
 class Stalls {
   readonly #bySubject = new Map<Subject, Stall>();
 
-  add(subject: Subject, node: number): Stall {
+  add(subject: Subject, node: number, reporter: number): Stall {
     if (this.#bySubject.size >= STALLS_MAX) this.#bySubject.clear();
-    const stall = { ends: performance.now() + STALL_MS, node };
+    const stall = { ends: performance.now() + STALL_MS, node, reporter };
     this.#bySubject.set(subject, stall);
     return stall;
   }
@@ -1649,10 +1704,37 @@ class RetryBudget {
   }
 }
 
+/**
+ * The number of idle connections to each node that only urgent calls may take.
+ *
+ * An overloaded node closes the connection of each placement that it sheds, and accepts few new
+ * ones. The size is the most purchases that have been under way at one time, up to `RESERVE_MAX`.
+ * A client with one call at a time therefore needs two connections, and one that never buys, one.
+ */
+class Reserve {
+  size = 0;
+  #attempts = 0;
+
+  /** Makes an attempt, and counts it while it is under way if it is part of a purchase. */
+  counting(call: Call, send: () => Promise<Attempt>): Promise<Attempt> {
+    if (this.size === RESERVE_MAX || !(mayPlace(call) || isUrgent(call))) return send();
+    this.#attempts++;
+    this.size = Math.max(this.size, this.#attempts);
+    return send().finally(() => this.#attempts--);
+  }
+}
+
 /** The part of a dispatcher that `fetch` uses in Node.js. It comes from the library undici. */
 interface Dispatcher {
   readonly isMockActive?: boolean | undefined;
   dispatch(options: object, handler: object): boolean;
+}
+
+/** A dispatcher with a single connection. In undici its name is `Client`. */
+interface SingleDispatcher extends Dispatcher {
+  readonly stats: { connected: boolean };
+  once(event: "connect", listener: () => void): unknown;
+  destroy(): Promise<void>;
 }
 
 /** Returns the process's dispatcher for a version of undici's interface, if `fetch` has one. */
@@ -1661,121 +1743,337 @@ function globalDispatcher(version: 1 | 2): Dispatcher | undefined {
   return (globalThis as Record<symbol, Dispatcher | undefined>)[key];
 }
 
-/**
- * Returns a dispatcher that asks the process's own for HTTP/1.1, if the runtime has dispatchers.
- *
- * Only an abort rids the client of a connection that was silently lost. Over HTTP/2 it would end
- * one stream, and every retry would take the same connection. A new `Agent` would need a
- * dependency, and lose the user's proxy and certificates.
- */
-function http1Dispatcher(): Dispatcher | undefined {
-  const current = globalDispatcher(2);
-  if (!current) return undefined;
-  return {
-    isMockActive: current.isMockActive,
-    dispatch(options, handler) {
-      // A program may have replaced `fetch` with that of undici 7, which speaks version 1.
-      const dispatcher = "onRequestStart" in handler ? current : (globalDispatcher(1) ?? current);
-      return dispatcher.dispatch({ ...options, allowH2: false }, handler);
-    },
-  };
+/** Returns a member that undici keeps under a symbol of this name. */
+function hiddenMember(owner: object, name: string): unknown {
+  const key = Object.getOwnPropertySymbols(owner).find((it) => it.description === name);
+  return key && (owner as Record<symbol, unknown>)[key];
 }
 
 /**
- * One node: its last signs of life and of death, and an estimate of the connections to it.
- * `fetch` hides its pool, so each answer counts as a connection that is now idle.
+ * Returns a dispatcher for one connection that has an agent's options, such as its certificates.
+ *
+ * An agent's pool cannot keep a reserve: it gives a request the first free place, and dials there
+ * even if a later place has an open connection. Only a plain `Agent` may be passed by. A proxy, a
+ * mock, an interceptor, a factory or a limit on connections must see every request.
+ *
+ * `signal` ends the dial. It would otherwise outlast its request, and load the node for nothing.
  */
+function singleDispatcher(
+  agent: Dispatcher,
+  origin: string,
+  signal: AbortSignal,
+): SingleDispatcher | undefined {
+  const prototype = Object.getPrototypeOf(agent) as Dispatcher | null;
+  if (prototype?.constructor.name !== "Agent" || agent.dispatch !== prototype.dispatch) {
+    return undefined;
+  }
+  const factory = hiddenMember(agent, "factory");
+  const options = asObject(hiddenMember(agent, "options"));
+  if (typeof factory !== "function" || factory.name !== "defaultFactory") return undefined;
+  if (!options || options.connections || options.clientTtl) return undefined;
+  const create = factory as (origin: string, options: Json) => SingleDispatcher;
+  const connect =
+    typeof options.connect === "function"
+      ? options.connect
+      : { signal, ...asObject(options.connect) };
+  const single = { connect, connections: 1, allowH2: false };
+  return create(origin, { keepAliveTimeout: IDLE_MS, ...options, ...single });
+}
+
+/** The state of a connection that the client owns. */
+interface OwnConnection {
+  /** The process's dispatcher at the time of the dial. */
+  agent: Dispatcher;
+  dispatcher: SingleDispatcher;
+  dial: AbortController;
+  hasConnected: boolean;
+}
+
+/**
+ * One connection to a node, from the start of its dial. It is the client's own if
+ * `singleDispatcher` allows that. Otherwise it stands for one in the hidden pool of `fetch`.
+ */
+class Connection {
+  readonly #url: string;
+  #own: OwnConnection | undefined;
+  #answeredAt = -Infinity;
+  #onDialled: ((hasFailed: boolean) => void) | undefined;
+  readonly #dialTimer: ReturnType<typeof setTimeout>;
+
+  constructor(url: string, onDialled?: (hasFailed: boolean) => void) {
+    this.#url = url;
+    this.#onDialled = onDialled;
+    this.#dialTimer = setTimeout(() => this.endDial(), HIDDEN_DIAL_MS);
+  }
+
+  get isOwn(): boolean {
+    return this.#own !== undefined;
+  }
+
+  /** Whether it is known that the connection has never been open, and so has carried nothing. */
+  get isUnused(): boolean {
+    return this.#own?.hasConnected === false;
+  }
+
+  get isOpen(): boolean {
+    if (this.#own) return this.#own.dispatcher.stats.connected;
+    return performance.now() - this.#answeredAt < HIDDEN_IDLE_MS;
+  }
+
+  /** Sends one request, and follows no redirection. */
+  fetch(path: string, request: RequestInit): Promise<Response> {
+    this.#answeredAt = -Infinity;
+    // Node.js creates its dispatcher at the first use of `fetch` or of a class such as `Headers`.
+    const headers = new Headers(request.headers);
+    const agent = globalDispatcher(2);
+    const transport: object = agent ? { dispatcher: this.#dispatcher(agent) } : {};
+    return fetch(this.#url + path, { ...request, ...transport, headers, redirect: "manual" });
+  }
+
+  noteAnswer({ headers }: Response): void {
+    if (headers.get("connection") === "close") this.close();
+    else this.#answeredAt = performance.now();
+  }
+
+  /** Reports the end of the dial, once. */
+  endDial(): void {
+    const report = this.#onDialled;
+    this.#onDialled = undefined;
+    clearTimeout(this.#dialTimer);
+    report?.(this.isUnused);
+  }
+
+  close(): void {
+    this.#answeredAt = -Infinity;
+    if (!this.#own) return;
+    this.endDial();
+    void this.#own.dispatcher.destroy();
+    if (this.isUnused) this.#own.dial.abort();
+    this.#own = undefined;
+  }
+
+  /**
+   * Returns a dispatcher that uses HTTP/1.1, on the client's own connection if possible.
+   *
+   * Only an abort rids a hidden pool of a connection that was silently lost. Over HTTP/2 it would
+   * end one stream, and every retry would take the same connection.
+   */
+  #dispatcher(agent: Dispatcher): Dispatcher {
+    // `fetch` offers HTTP/2 only over TLS.
+    const protocol = /^https:/i.test(this.#url) ? { allowH2: false } : {};
+    return {
+      isMockActive: agent.isMockActive,
+      dispatch: (options, handler) => {
+        // A program may have replaced `fetch` with that of undici 7, which speaks version 1.
+        const chosen =
+          "onRequestStart" in handler ? this.#ownDispatcher(agent, options) : globalDispatcher(1);
+        return (chosen ?? agent).dispatch({ ...options, ...protocol }, handler);
+      },
+    };
+  }
+
+  #ownDispatcher(agent: Dispatcher, options: object): Dispatcher | undefined {
+    if (this.#own?.agent === agent) return this.#own.dispatcher;
+    this.close();
+    const dial = new AbortController();
+    const dispatcher = singleDispatcher(agent, asText(asObject(options)?.origin), dial.signal);
+    if (!dispatcher) return undefined;
+    const own = { agent, dispatcher, dial, hasConnected: false };
+    this.#own = own;
+    clearTimeout(this.#dialTimer);
+    dispatcher.once("connect", () => {
+      own.hasConnected = true;
+      this.endDial();
+    });
+    return dispatcher;
+  }
+}
+
+/** The idle connections to one node, its dials, and the requests that wait for either. */
+class Pool {
+  readonly #url: string;
+  readonly #reserve: Reserve;
+  /** The oldest comes first. */
+  readonly #idle: Connection[] = [];
+  /** The connections that urgent calls have taken from the idle ones. */
+  readonly #lent = new Set<Connection>();
+  readonly #dials = { urgent: 0, ordinary: 0 };
+  #dialFailedAt = -Infinity;
+  readonly #waiting = {
+    urgent: new WaitingLine<(connection: Connection) => void>(),
+    ordinary: new WaitingLine<(connection: Connection) => void>(),
+  };
+
+  constructor(url: string, reserve: Reserve) {
+    this.#url = url;
+    this.#reserve = reserve;
+  }
+
+  get hasIdle(): boolean {
+    return this.#idle.length > 0;
+  }
+
+  /** Whether an urgent call finds a connection now, or when another has ended. */
+  get servesUrgentCalls(): boolean {
+    return this.hasIdle || this.#lent.size > 0;
+  }
+
+  /** Takes an idle connection. The newest ones are reserved, so the reserve stays fresh. */
+  reuse(lane: Lane): Connection | undefined {
+    const withheld = lane === "ordinary" && this.#idle.at(-1)?.isOwn ? this.#reserve.size : 0;
+    while (this.#idle.length > withheld) {
+      const [connection] = this.#idle.splice(-1 - withheld, 1);
+      if (connection?.isOpen) {
+        if (lane === "urgent" && connection.isOwn) this.#lent.add(connection);
+        return connection;
+      }
+      connection?.close();
+    }
+    return undefined;
+  }
+
+  /** Takes an idle connection or a turn to dial, if there is one now. */
+  take(lane: Lane): Connection | undefined {
+    const idle = this.reuse(lane);
+    if (idle) return idle;
+    // In workerd a request that ends early would keep its turn for ever.
+    if (IS_WORKERD) return new Connection(this.#url);
+    if (!this.#mayDial(lane)) return undefined;
+    this.#dials[lane]++;
+    return new Connection(this.#url, (hasFailed) => {
+      this.#dials[lane]--;
+      this.#dialFailedAt = hasFailed ? performance.now() : -Infinity;
+      this.#serveWaiting();
+    });
+  }
+
+  /** Waits for an idle connection or for a turn to dial, whichever comes first. */
+  wait(lane: Lane, until: number, signal: AbortSignal): Promise<Connection | undefined> {
+    const { members } = this.#waiting[lane];
+    return new Promise((resolve) => {
+      const end = (connection?: Connection): void => {
+        cancel();
+        members.delete(end);
+        resolve(connection);
+      };
+      const cancel = schedule(end, Math.min(until - performance.now(), DIAL_WAIT_MS_MAX), signal);
+      members.add(end);
+    });
+  }
+
+  giveBack(connection: Connection): void {
+    this.#lent.delete(connection);
+    if (connection.isOpen) this.#idle.push(connection);
+    else connection.close();
+    connection.endDial();
+    this.#serveWaiting();
+  }
+
+  /** While dials fail, an urgent call is served sooner by the connection of another one. */
+  #mayDial(lane: Lane): boolean {
+    const isFailing = performance.now() - this.#dialFailedAt < SUSPECT_MS;
+    if (lane === "urgent" && this.#lent.size > 0 && isFailing) return false;
+    return this.#dials[lane] < DIALS_MAX;
+  }
+
+  #serveWaiting(): void {
+    for (const lane of LANES) {
+      const line = this.#waiting[lane];
+      while (line.members.size > 0) {
+        const connection = this.take(lane);
+        if (!connection) break;
+        line.shift()?.(connection);
+      }
+    }
+  }
+}
+
+/** One node: its last signs of life and of death, and the connections to it. */
 class NodeLink {
   readonly url: string;
+  readonly pool: Pool;
   answeredAt = -Infinity;
   timedOutAt = -Infinity;
   probedAt = -Infinity;
   /** The node left a probe unanswered, and another node answered one. */
   vanishedAt = -Infinity;
-  /** The time since which each connection is idle. The oldest comes first. */
-  #idleSince: number[] = [];
-  readonly #dials = new Slots(DIALS_MAX);
+  /** The start of the last request that the node decided on a connection that stayed open. */
+  servedAt = -Infinity;
+  /** The last failure that an urgent call would meet too. */
+  failedAt = -Infinity;
 
-  constructor(url: string) {
+  constructor(url: string, reserve: Reserve) {
     this.url = url;
+    this.pool = new Pool(url, reserve);
   }
 
   get isSuspect(): boolean {
     return this.timedOutAt > Math.max(this.answeredAt, performance.now() - SUSPECT_MS);
   }
 
-  /** Sends one request, and follows no redirection. */
-  fetch(path: string, request: RequestInit): Promise<Response> {
-    // Node.js creates its dispatcher at the first use of `fetch` or of a class such as `Headers`.
-    const headers = new Headers(request.headers);
-    // `fetch` offers HTTP/2 only over TLS.
-    const dispatcher = /^https:/i.test(this.url) ? http1Dispatcher() : undefined;
-    const transport: object = dispatcher ? { dispatcher } : {};
-    return fetch(this.url + path, { ...request, ...transport, headers, redirect: "manual" });
+  /** Whether the client has a working connection to the node, idle or in use. */
+  get isServing(): boolean {
+    return this.servedAt > Math.max(this.failedAt, performance.now() - IDLE_MS);
   }
 
-  /** Takes an idle connection, if there is one. */
-  reuse(): boolean {
-    const since = this.#idleSince.pop() ?? -Infinity;
-    if (performance.now() - since < IDLE_MS) return true;
-    this.#idleSince = [];
-    return false;
-  }
-
-  /** Waits for a turn to dial. Resolves to a function that ends the turn, if there is one. */
-  async dial(rank: Rank, signal: AbortSignal): Promise<(() => void) | undefined> {
-    if (!(await this.#dials.take(rank, signal))) return undefined;
-    let hasEnded = false;
-    const end = (): void => {
-      if (!hasEnded) this.#dials.release();
-      hasEnded = true;
-      clearTimeout(timer);
-    };
-    const timer = setTimeout(end, DIAL_MS);
-    // A connection may have become idle meanwhile.
-    if (this.reuse()) end();
-    return end;
-  }
-
-  noteAnswer(): void {
+  noteAnswer(connection: Connection, response: Response): void {
     this.answeredAt = performance.now();
-    this.#idleSince.push(this.answeredAt);
+    connection.noteAnswer(response);
   }
 
   /**
    * Notes that a request got no answer. After a timeout, each idle connection could cost another
-   * one. `fetch` cannot close them, so each gets a probe, whose abort closes it.
+   * one. An ordinary call leaves the reserve, because it may only have waited for an overloaded
+   * node to accept its connection.
    */
-  noteSilence(sentAt: number, until: number): void {
+  noteSilence(lane: Lane, sentAt: number, until: number): void {
     const now = performance.now();
     if (this.answeredAt > sentAt || now < Math.min(sentAt + TIMEOUT_MS_MIN, until)) return;
     this.timedOutAt = now;
-    // These probes would count against the limits of one request, for the connections of others.
+    if (lane === "urgent") this.failedAt = now;
+    // Probes would count against the limits of one request, for the connections of others.
     if (IS_WORKERD) return;
-    while (this.reuse()) void this.#answersProbe(now + TIMEOUT_MS_MIN);
+    for (let idle; (idle = this.pool.reuse(lane)); ) {
+      if (idle.isOwn) {
+        idle.close();
+        this.pool.giveBack(idle);
+      } else {
+        // Only the abort of a request closes a connection in a hidden pool.
+        void this.#answersProbe(idle, now + TIMEOUT_MS_MIN);
+      }
+    }
   }
 
   /** Resolves to whether the node answers a probe by `until`. */
   async probe(until: number, signal: AbortSignal): Promise<boolean> {
     const sentAt = performance.now();
-    this.reuse();
-    if (await this.#answersProbe(until, signal)) return true;
-    if (!signal.aborted) this.noteSilence(sentAt, until);
+    // An overloaded node accepts few connections, so a probe may borrow a reserved one.
+    const connection = this.pool.reuse("urgent") ?? new Connection(this.url);
+    // An abort would close that connection, so its probe outlives the attempt.
+    const ending = connection.isOwn ? undefined : signal;
+    if (await this.#answersProbe(connection, until, ending)) return true;
+    if (!signal.aborted) this.noteSilence("urgent", sentAt, until);
     return false;
   }
 
-  async #answersProbe(until: number, signal?: AbortSignal): Promise<boolean> {
+  async #answersProbe(
+    connection: Connection,
+    until: number,
+    signal?: AbortSignal,
+  ): Promise<boolean> {
     const controller = new AbortController();
     const cancel = schedule(() => controller.abort(), until - performance.now(), signal);
     try {
-      const response = await this.fetch("/livez", { signal: controller.signal });
+      const response = await connection.fetch("/livez", { signal: controller.signal });
       await response.arrayBuffer();
-      this.noteAnswer();
+      this.noteAnswer(connection, response);
       return true;
     } catch {
+      connection.close();
       return false;
     } finally {
       cancel();
+      this.pool.giveBack(connection);
     }
   }
 }
@@ -1786,14 +2084,11 @@ export class Client {
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
   readonly #timeoutMs: number;
   readonly #attemptTimeoutMs: number;
-  readonly #requests: Slots;
+  readonly #slots: Record<Lane, LaneSlots>;
   readonly #longPolls = new Slots(LONG_POLLS_MAX);
   readonly #stalls = new Stalls();
   readonly #budget = new RetryBudget();
-  readonly #stalledShare: Slots;
-  /** The slots of each subject that has a request in flight. */
-  readonly #shares = new Map<Subject, Slots>();
-  readonly #oneSubjectMax: number;
+  readonly #reserve = new Reserve();
   /** The times that the latest decided changes of items and holds have taken. */
   readonly #latenciesMs: number[] = [];
   #current = 0;
@@ -1803,7 +2098,7 @@ export class Client {
   constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
     rejectMisspelt(options, ["token", "tenant", "timeoutMs", "attemptTimeoutMs", "inFlightMax"]);
     const urls = typeof nodes === "string" ? nodes.split(",") : nodes;
-    this.#nodes = urls.map((url) => new NodeLink(url.trim().replace(/\/$/, "")));
+    this.#nodes = urls.map((url) => new NodeLink(url.trim().replace(/\/$/, ""), this.#reserve));
     const all = (scheme: RegExp): boolean =>
       this.#nodes.every(({ url }) => scheme.test(url) && URL.canParse(url) && !/[?#@]/.test(url));
     if (urls.length === 0 || !(all(/^http:\/\/./i) || all(/^https:\/\/./i))) {
@@ -1819,9 +2114,7 @@ export class Client {
     this.#attemptTimeoutMs = checkTimeout("attemptTimeoutMs", options.attemptTimeoutMs ?? 2_000);
     const inFlightMax = checkInteger("inFlightMax", options.inFlightMax ?? IN_FLIGHT_MAX);
     if (inFlightMax < 1) throw new RangeError(wrong("inFlightMax", "above 0", inFlightMax));
-    this.#requests = new Slots(inFlightMax);
-    this.#stalledShare = new Slots(Math.ceil(inFlightMax * ALL_STALLED_SHARE));
-    this.#oneSubjectMax = Math.ceil(inFlightMax * ONE_SUBJECT_SHARE);
+    this.#slots = { urgent: new LaneSlots(inFlightMax), ordinary: new LaneSlots(inFlightMax) };
   }
 
   /** Sets units aside. Placements from one turn of the event loop travel as one batch. */
@@ -1878,8 +2171,8 @@ export class Client {
     const { key, body, operation } = placement;
     const early = earlyRefusal(body);
     if (early) return { last: early, doubt: false };
-    const isPaid = placement.isPaid === true || body.confirm === true;
-    const call = { ...placement, subject: itemsOf(placement), isPaid };
+    const isMarkedUrgent = placement.isMarkedUrgent === true || body.confirm === true;
+    const call = { ...placement, subject: itemsOf(placement), isMarkedUrgent };
     const send = (turn: Turn): Promise<Attempt> =>
       operation ? this.#submit({ ...operation, key, ...body }, call, turn) : this.#send(call, turn);
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
@@ -2543,7 +2836,7 @@ export class Client {
   }
 
   async #readHold({ id }: Hold, deadline: number): Promise<Hold | undefined> {
-    const call = { method: "GET", path: `/v1/holds/${segment("id", id)}`, isUrgent: true };
+    const call = { method: "GET", path: `/v1/holds/${segment("id", id)}`, resolvesDoubt: true };
     const { last } = await this.#call(call, deadline);
     return last.kind === "ok" ? (last.body as unknown as Hold) : undefined;
   }
@@ -2570,7 +2863,7 @@ export class Client {
     send: (turn: Turn) => Promise<Attempt>,
     deadline: number,
   ): Promise<Attempts> {
-    const { repeatable: isRepeatable = true, isUrgent = false, signal } = call;
+    const { repeatable: isRepeatable = true, resolvesDoubt = false, signal } = call;
     let last = attempt("retry", "no time was left for an attempt");
     let doubt = false;
     let nodesLeft = this.#nodes.length;
@@ -2584,8 +2877,10 @@ export class Client {
     const timeToAnswer = Math.min(quarter, this.#attemptTimeoutMs, DEADLINE_MS_MAX);
     for (let pause = 10; performance.now() + 2 < deadline; pause = Math.min(pause * 2, 500)) {
       // A call that is in doubt loses nothing by a late attempt.
-      const sendBy = doubt || isUrgent ? deadline : deadline - timeToAnswer;
-      last = await send({ deadline, sendBy, isUrgent: doubt || isUrgent, avoid, isRepeatable });
+      const goesFirst: boolean = doubt || resolvesDoubt;
+      const sendBy = goesFirst ? deadline : deadline - timeToAnswer;
+      const turn: Turn = { deadline, sendBy, goesFirst, avoid, isRepeatable };
+      last = await this.#reserve.counting(call, () => send(turn));
       doubt ||= last.kind === "unanswered" || last.isForeign === true;
       if (last.kind === "retry" || last.kind === "unanswered") {
         if ("type" in last.body) answer = last.detail;
@@ -2631,7 +2926,7 @@ export class Client {
    * before its end. A paused item is no overload, and must not use up the tokens of others.
    */
   #reliefMs(call: Call, last: Attempt, leftMs: number): number {
-    const isFree = isSettling(call) || last.body.type === "/problems/item-paused";
+    const isFree = isUrgent(call) || last.body.type === "/problems/item-paused";
     const jitter = 1 + Math.random();
     if (!isFree && !this.#budget.take()) {
       return Math.min(SLOWED_PAUSE_MS * jitter, Math.max(leftMs / 2, LAST_PAUSE_MS));
@@ -2650,7 +2945,7 @@ export class Client {
     });
   }
 
-  /** Sends the queued attempts. Each stalled subject has batches of its own. */
+  /** Sends the queued attempts. Each lane, and each stalled subject, has batches of its own. */
   #sendQueue(): void {
     const due: Queued[] = [];
     for (const queued of this.#queue) {
@@ -2662,8 +2957,8 @@ export class Client {
       }
     }
     this.#queue = [];
-    const groups = Map.groupBy(due, ({ subject }) =>
-      this.#stalls.find(subject) ? subject : undefined,
+    const groups = Map.groupBy(due, ({ call, subject }) =>
+      this.#stalls.find(subject) ? `${laneOf(call)}/${subject}` : laneOf(call),
     );
     for (const group of groups.values()) {
       for (let at = 0; at < group.length; at += BATCH_MAX) {
@@ -2674,7 +2969,8 @@ export class Client {
 
   #batchCall(batch: Queued[]): Call {
     const operations = batch.map(({ operation }) => operation);
-    const call = { method: "POST", path: HOLDS_BATCH, body: { operations } };
+    const isMarkedUrgent = batch.some(({ call }) => isUrgent(call));
+    const call = { method: "POST", path: HOLDS_BATCH, body: { operations }, isMarkedUrgent };
     const subjects = new Set(batch.map(({ subject }) => subject));
     const [subject = ""] = subjects;
     if (subjects.size === 1) return { ...call, subject };
@@ -2687,7 +2983,7 @@ export class Client {
     const turn = {
       deadline: Math.min(...batch.map(({ turn }) => turn.deadline)),
       sendBy: Math.min(...batch.map(({ turn }) => turn.sendBy)),
-      isUrgent: batch.some(({ turn }) => turn.isUrgent),
+      goesFirst: batch.some(({ turn }) => turn.goesFirst),
       avoid: new Set<number>(),
       isRepeatable: true,
     };
@@ -2699,7 +2995,7 @@ export class Client {
         queued.resolve(this.#send(queued.call, queued.turn));
       } else if (whole.kind === "ok" && whole.node !== undefined) {
         const own = batchResult(queued.call, whole, at, "hold");
-        const result = this.#steer(queued.subject, whole.node, own);
+        const result = this.#steer(queued.call, whole.node, own);
         hasStall ||= isStalled(result);
         // Only the answer to a single call has `Retry-After`.
         const isLimited = result.slug === "too-many-requests";
@@ -2719,41 +3015,49 @@ export class Client {
   /** Makes one attempt, within its subject's share of the requests in flight. */
   async #send(call: Call, turn: Turn): Promise<Attempt> {
     const subject = subjectOf(call);
+    const slots = this.#slots[laneOf(call)];
     // A single slot cannot be divided, and a share of it would only reorder the calls.
-    if (!subject || this.#requests.count === 1) return this.#sendInSlot(call, turn);
-    const share = this.#shareOf(subject, call);
+    if (!subject || slots.requests.count === 1) return this.#sendInSlot(call, turn);
+    // A void that waited behind the retries of stalled calls would leave its key unresolved.
+    const isStalled = this.#stalls.find(subject) !== undefined && !call.resolvesDoubt;
+    const share = slots.shareOf(subject, isStalled);
     const taking = share.take(turn, call.signal);
     if (taking !== true && !(await taking)) return attempt("retry", UNSENT);
     try {
       return await this.#sendInSlot(call, turn);
     } finally {
-      share.release();
-      if (this.#shares.get(subject)?.isIdle) this.#shares.delete(subject);
+      slots.releaseShare(subject, share);
     }
-  }
-
-  #shareOf(subject: Subject, { isUrgent }: Call): Slots {
-    // A void that waited behind the retries of stalled calls would leave its key unresolved.
-    if (this.#stalls.find(subject) && !isUrgent) return this.#stalledShare;
-    const share = this.#shares.get(subject) ?? new Slots(this.#oneSubjectMax);
-    this.#shares.set(subject, share);
-    return share;
   }
 
   /** Makes one attempt. Its time begins, and its node is chosen, when it leaves the queue. */
   async #sendInSlot(call: Call, turn: Turn): Promise<Attempt> {
-    const slots = call.waitEnds === undefined ? this.#requests : this.#longPolls;
+    const { requests } = this.#slots[laneOf(call)];
+    const slots = call.waitEnds === undefined ? requests : this.#longPolls;
     const taking = slots.take(turn, call.signal);
     if (taking !== true && !(await taking)) return attempt("retry", UNSENT);
     try {
       const stall = this.#stalls.find(subjectOf(call));
-      let node = stall?.node ?? this.#current;
+      let node = this.#firstChoice(call, turn, stall);
       while (turn.avoid.has(node)) node = this.#current = (node + 1) % this.#nodes.length;
-      if (stall) stall.node = node;
+      if (stall && turn.avoid.has(stall.node)) stall.node = node;
       return await this.#transmit(node, call, turn);
     } finally {
       slots.release();
     }
+  }
+
+  /**
+   * Returns the node whose turn it is, unless an urgent call has a connection to another.
+   * Shed placements move the rotation on, to nodes that may accept no connection.
+   */
+  #firstChoice(call: Call, { avoid }: Turn, stall: Stall | undefined): number {
+    const due = stall?.node ?? this.#current;
+    if (!isUrgent(call)) return due;
+    const serving = this.#nodes
+      .map((_, step) => (due + step) % this.#nodes.length)
+      .filter((node) => this.#link(node).isServing && !avoid.has(node) && node !== stall?.reporter);
+    return serving.find((node) => this.#link(node).pool.hasIdle) ?? serving[0] ?? due;
   }
 
   /** Sends a request once it has a connection or a turn to dial. Both count towards its time. */
@@ -2773,41 +3077,46 @@ export class Client {
     const probeAt = this.#stalls.find(subject) ? sentAt : sentAt + this.#patienceMs;
     const leave = (): void => controller.abort(new Error(VANISHED));
     const endWatch = mayLeave ? this.#watch({ node, sentAt, probeAt, until }, leave) : undefined;
-    let endDial: (() => void) | undefined;
+    const lane = laneOf(call);
+    let connection: Connection | undefined;
     try {
-      if (!link.reuse()) {
-        const isUrgent = turn.isUrgent || isSettling(call);
-        endDial = await link.dial({ sendBy: until + waitMs, isUrgent }, signal);
-        if (!endDial) {
-          const crowded = attempt("retry", `${link.url}: ${CROWDED}`, { isSilent: true });
-          return this.#steer(subject, node, crowded);
-        }
+      connection = link.pool.take(lane) ?? (await link.pool.wait(lane, until + waitMs, signal));
+      if (!connection) {
+        const crowded = attempt("retry", `${link.url}: ${CROWDED}`, { isSilent: true });
+        return this.#steer(call, node, crowded);
       }
-      const response = await this.#fetch(link, call, until, signal);
+      const response = await this.#fetch(connection, call, until, signal);
       const json: unknown = await response.json().catch(() => undefined);
-      if (!signal.aborted) link.noteAnswer();
+      if (!signal.aborted) link.noteAnswer(connection, response);
       const last = answered(call, response, json);
+      if (!isFailure(last) && connection.isOpen) link.servedAt = Math.max(link.servedAt, sentAt);
       const elapsedMs = performance.now() - sentAt;
       // Only the operations' own results say how the node has served a batch.
       if (call.path === HOLDS_BATCH && last.kind === "ok") return { ...last, node, elapsedMs };
       if (subject && call.method === "POST" && isDecided(last)) this.#recordLatency(elapsedMs);
-      return this.#steer(subject, node, last);
+      return this.#steer(call, node, last);
     } catch (error) {
       const cause = asObject(asObject(error)?.cause ?? error) ?? {};
       const detail = `${link.url}: ${asText(cause.message) || asText(cause.code)}`;
-      const kind = provesUnsent(cause) ? "retry" : "unanswered";
+      const kind = connection?.isUnused || provesUnsent(cause) ? "retry" : "unanswered";
+      connection?.close();
       // Another node would need a new connection too, while this one's may soon be free.
       if (NO_DESCRIPTOR.includes(asText(cause.code))) return attempt(kind, detail, { node });
-      if (!call.signal?.aborted) link.noteSilence(sentAt, until);
-      return this.#steer(subject, node, attempt(kind, detail, { isSilent: true }));
+      if (!call.signal?.aborted) link.noteSilence(lane, sentAt, until);
+      return this.#steer(call, node, attempt(kind, detail, { isSilent: true }));
     } finally {
       cancel();
       endWatch?.();
-      endDial?.();
+      if (connection) link.pool.giveBack(connection);
     }
   }
 
-  #fetch(link: NodeLink, call: Call, until: number, signal: AbortSignal): Promise<Response> {
+  #fetch(
+    connection: Connection,
+    call: Call,
+    until: number,
+    signal: AbortSignal,
+  ): Promise<Response> {
     const { method, body, key, ifMatch, waitEnds } = call;
     const now = performance.now();
     // A retry waits only for the rest of the time.
@@ -2818,7 +3127,10 @@ export class Client {
     headers["holdfast-deadline-ms"] = String(nodeMs);
     if (key !== undefined) headers["idempotency-key"] = key;
     if (ifMatch !== undefined) headers["if-match"] = ifMatch;
-    return link.fetch(path, { method, headers, body: body ? JSON.stringify(body) : null, signal });
+    // A balancer sees no body, and would count the request as a new placement.
+    if (isUrgent(call) && mayPlace(call)) headers["holdfast-urgent"] = "true";
+    const text = body ? JSON.stringify(body) : null;
+    return connection.fetch(path, { method, headers, body: text, signal });
   }
 
   get #patienceMs(): number {
@@ -2889,11 +3201,16 @@ export class Client {
    * A stall moves only its own subject, because the node may serve all others and the next one may
    * be dead. The others follow once another node decides that subject.
    */
-  #steer(subject: Subject, node: number, result: Attempt): Attempt {
-    const isFailing = result.kind === "retry" || result.kind === "unanswered" || lacksToken(result);
+  #steer(call: Call, node: number, result: Attempt): Attempt {
+    const isFailing = isFailure(result);
+    const subject = subjectOf(call);
     let stall = this.#stalls.find(subject);
-    if (subject && isStalled(result)) {
-      stall = this.#stalls.add(subject, stall?.node ?? node);
+    const hasStalled = subject !== "" && isStalled(result);
+    if (isFailing && !hasStalled && this.#detersUrgentCalls(call, node, result)) {
+      this.#link(node).failedAt = performance.now();
+    }
+    if (hasStalled) {
+      stall = this.#stalls.add(subject, stall?.node ?? node, node);
     } else if (isFailing && this.#current === node) {
       this.#current = this.#following(node);
     } else if (stall && isDecided(result)) {
@@ -2901,6 +3218,13 @@ export class Client {
     }
     if (isFailing && stall?.node === node) stall.node = this.#following(node);
     return { ...result, node };
+  }
+
+  /** Returns false for the failures of an overloaded node that still serves urgent calls. */
+  #detersUrgentCalls(call: Call, node: number, { kind, isSilent, backOff }: Attempt): boolean {
+    if (!isUrgent(call)) return !(isSilent || backOff);
+    const isFailedDial = isSilent && kind === "retry";
+    return !(isFailedDial && this.#link(node).pool.servesUrgentCalls);
   }
 }
 
@@ -3003,7 +3327,7 @@ class Checkout {
   }
 
   async #place(): Promise<Attempts> {
-    const call = { ...this.#placement, isPaid: this.#isPaid };
+    const call = { ...this.#placement, isMarkedUrgent: this.#isPaid };
     if (this.#isPaid && this.#isOrder) {
       const late = await this.#steps.place({ ...call, body: { ...call.body, reacquire: true } });
       if (!lacks(late.last, "reacquire")) return late;
