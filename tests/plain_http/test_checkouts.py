@@ -107,6 +107,13 @@ def test_payment_page_sells_once(till):
         assert (till.checkout(paid=True), till.figures()) == (("sold", [], ""), (0, 2))
 
 
+def test_only_a_paid_placement_has_the_urgent_header(till):
+    for paid, expected in (False, None), (True, "true"):
+        with Proxy(till.shop.node, ["pass"]) as proxy:
+            till.checkout([proxy.url], charge=None, paid=paid)
+        assert proxy.requests[0].headers.get("holdfast-urgent") == expected
+
+
 def test_declined_key_never_buys(till):
     assert till.checkout(charge=False) == ("cancelled", ["charge", "refund"], "")
     assert (till.checkout(paid=True), till.figures()) == (("cancelled", ["refund"], ""), (0, 0))

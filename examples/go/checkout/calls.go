@@ -2,6 +2,7 @@ package checkout
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,16 @@ const (
 	pauseMax = 500 * time.Millisecond
 	// answerBytesMax is far above the size of the largest order.
 	answerBytesMax = 8 << 20
+	// reserveMax is the number of idle connections to each node that are kept for urgent calls.
+	reserveMax = 4
+)
+
+// A priority says whether a call continues a purchase, or may begin one.
+type priority int
+
+const (
+	ordinary priority = iota
+	urgent
 )
 
 // ErrUnanswered means that a request may still take effect.
@@ -80,7 +91,7 @@ func (a *answer) isFromHoldfast(path string, status int) bool {
 }
 
 // post repeats a request on one node after another, until a node decides it.
-func (s *Shop) post(ctx context.Context, path, key string, body any) (*answer, error) {
+func (s *Shop) post(ctx context.Context, path, key string, body any, rank priority) (*answer, error) {
 	if len(s.Nodes) == 0 {
 		return nil, errors.New("the shop has no nodes")
 	}
@@ -92,7 +103,7 @@ func (s *Shop) post(ctx context.Context, path, key string, body any) (*answer, e
 	defer stop()
 	for turn := rand.Intn(len(s.Nodes)); ; turn++ {
 		node := strings.TrimSuffix(s.Nodes[turn%len(s.Nodes)], "/")
-		status, text, err := s.try(ctx, node+path, key, encoded)
+		status, text, err := s.try(ctx, node+path, key, encoded, rank)
 		if err == nil {
 			var decided answer
 			if json.Unmarshal(text, &decided) != nil || !decided.isFromHoldfast(path, status) {
@@ -109,19 +120,23 @@ func (s *Shop) post(ctx context.Context, path, key string, body any) (*answer, e
 }
 
 // try sends a request once. It returns an error for every outcome that calls for another try.
-func (s *Shop) try(ctx context.Context, target, key string, body []byte) (int, []byte, error) {
+func (s *Shop) try(ctx context.Context, target, key string, body []byte, rank priority) (int, []byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Idempotency-Key", key)
+	if rank == urgent {
+		// A balancer exempts the request from its limit on new placements.
+		request.Header.Set("Holdfast-Urgent", "true")
+	}
 	if s.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+s.Token)
 	}
 	// A redirect can only come from a gateway, and would turn the POST into a GET.
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	client := http.Client{Transport: s.Transport, Timeout: tryTimeout, CheckRedirect: stay}
+	client := http.Client{Transport: s.transport(rank), Timeout: tryTimeout, CheckRedirect: stay}
 	response, err := client.Do(request)
 	if err != nil {
 		return 0, nil, err
@@ -136,4 +151,21 @@ func (s *Shop) try(ctx context.Context, target, key string, body []byte) (int, [
 		return 0, nil, fmt.Errorf("%s: %.300s", response.Status, text)
 	}
 	return status, text, nil
+}
+
+// transport gives urgent calls a pool of their own. An overloaded node closes the connection of
+// each placement that it sheds, and accepts few new ones.
+func (s *Shop) transport(rank priority) http.RoundTripper {
+	if rank == ordinary {
+		return s.Transport
+	}
+	s.cloneOnce.Do(func() {
+		s.reserve = cmp.Or(s.Transport, http.DefaultTransport)
+		if shared, ok := s.reserve.(*http.Transport); ok {
+			own := shared.Clone()
+			own.MaxIdleConnsPerHost = max(own.MaxIdleConnsPerHost, reserveMax)
+			s.reserve = own
+		}
+	})
+	return s.reserve
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"sync"
 	"time"
 )
 
@@ -84,15 +85,19 @@ type Result struct {
 	Reason string
 }
 
-// A Shop holds the settings of the checkout. Goroutines may share it.
+// A Shop holds the settings of the checkout and its connections. Share one between all goroutines.
 type Shop struct {
 	// Nodes are the URLs of all nodes, or that of a load balancer.
 	Nodes []string
 	// Token needs the scope "sell". It also selects the tenant. An open cluster needs none.
 	Token string
 	// Transport is http.DefaultTransport if nil. Set it to trust the cluster's own authority.
+	// Urgent calls use a clone of it, if it is an *http.Transport.
 	Transport http.RoundTripper
 	Provider  Provider
+
+	cloneOnce sync.Once
+	reserve   http.RoundTripper
 }
 
 // Checkout takes an order as far as its payment allows. With an error, the verdict is Pending.
@@ -141,7 +146,7 @@ func (s *Shop) place(ctx context.Context, order Order) (*hold, string, error) {
 	if order.Reference != "" {
 		body["reference"] = order.Reference
 	}
-	placed, err := s.post(ctx, "/v1/orders", order.Key, body)
+	placed, err := s.post(ctx, "/v1/orders", order.Key, body, placementPriority(order))
 	if err != nil {
 		return nil, "", err
 	}
@@ -162,10 +167,18 @@ func (s *Shop) place(ctx context.Context, order Order) (*hold, string, error) {
 	return held, placed.problem(), err
 }
 
+func placementPriority(order Order) priority {
+	if order.Paid {
+		return urgent
+	}
+	return ordinary
+}
+
 // void returns the order that an earlier try has made, or ensures that no try will make one.
 func (s *Shop) void(ctx context.Context, order Order) (*hold, error) {
 	path := "/v1/receipts/" + url.PathEscape(order.Key) + "/void"
-	receipt, err := s.post(ctx, path, order.Key, map[string]any{"order": true, "buyer": order.Buyer})
+	scope := map[string]any{"order": true, "buyer": order.Buyer}
+	receipt, err := s.post(ctx, path, order.Key, scope, urgent)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +200,7 @@ func (s *Shop) pay(ctx context.Context, order Order, id string) (Result, error) 
 		}
 	}
 	// The key of a confirm or a release counts only within its order.
-	confirmed, err := s.post(ctx, "/v1/orders/"+id+"/confirm", "confirm", struct{}{})
+	confirmed, err := s.post(ctx, "/v1/orders/"+id+"/confirm", "confirm", struct{}{}, urgent)
 	if err != nil {
 		return Result{Verdict: Pending}, err
 	}
@@ -200,7 +213,7 @@ func (s *Shop) pay(ctx context.Context, order Order, id string) (Result, error) 
 
 // cancel releases an order before it refunds, because an expired order can still be sold.
 func (s *Shop) cancel(ctx context.Context, order Order, id string) (Result, error) {
-	released, err := s.post(ctx, "/v1/orders/"+id+"/release", "release", struct{}{})
+	released, err := s.post(ctx, "/v1/orders/"+id+"/release", "release", struct{}{}, urgent)
 	if err != nil {
 		return Result{Verdict: Pending}, err
 	}
