@@ -10,7 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use rustls::NamedGroup;
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -194,7 +196,7 @@ impl ActiveCertificate {
         let validity = chain.first().and_then(Validity::of);
         let validity = validity.ok_or_else(|| files.cert.error(NOT_V3))?;
         let resolver = Arc::new(SingleCertAndKey::from(certified_key(&files, &chain)?));
-        let server = ServerConfig::builder_with_provider(provider());
+        let server = ServerConfig::builder_with_provider(server_provider());
         let Some(ca) = &files.ca else {
             let server = server.with_safe_default_protocol_versions()?;
             let server = Arc::new(server.with_no_client_auth().with_cert_resolver(resolver));
@@ -216,6 +218,15 @@ impl ActiveCertificate {
         let mutual = Some((Arc::new(client), verifier));
         Ok(ActiveCertificate { files, validity, server: Arc::new(server), mutual })
     }
+}
+
+/// Returns the cryptography of a port, without the key exchange on P-384. rustls would choose that
+/// whenever a client knows it, which costs most clients a second round trip, and the node several
+/// times the work. Every TLS 1.3 client knows P-256.
+fn server_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 /// Pairs the key with `chain`, which is not empty. An error names the file that is at fault.

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group;
 use rustls::{ClientConfig, RootCertStore};
 
 use self::causes::describe;
@@ -40,7 +41,8 @@ impl From<rustls::Error> for TlsError {
 /// program that embeds the client.
 #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds much faster")]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
 }
 
 /// Returns the settings of an API client that trusts `roots`.
