@@ -6,6 +6,7 @@
 
 pub(super) mod active_schema;
 pub(super) mod applied;
+mod apply_cost;
 mod apply_lag;
 pub(super) mod digest;
 mod history;
@@ -34,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use self::active_schema::ActiveSchema;
+use self::apply_cost::ApplyCost;
 use self::apply_lag::ApplyLag;
 use self::leader_contact::LeaderContact;
 pub use self::state::AppliedState;
@@ -82,6 +84,7 @@ pub struct Replica {
     /// The timing of messages from the leader.
     pub(super) leader_contact: Arc<LeaderContact>,
     apply_lag: Mutex<ApplyLag>,
+    apply_cost: Mutex<ApplyCost>,
     timer: OnceLock<EntryTimer>,
     /// Receives the events of each entry, if this node records them.
     pub(super) events: OnceLock<ShardEvents>,
@@ -140,6 +143,7 @@ impl Replica {
             bytes: AtomicU64::new(0),
             leader_contact: Arc::default(),
             apply_lag: Mutex::default(),
+            apply_cost: Mutex::default(),
             timer: OnceLock::new(),
             events: OnceLock::new(),
             history: OnceLock::new(),
@@ -300,6 +304,15 @@ impl Replica {
         self.apply_lag.lock().entries_behind(applied)
     }
 
+    pub(crate) fn note_apply_time(&self, commands: usize, took: Duration) {
+        self.apply_cost.lock().note(commands, took);
+    }
+
+    /// Returns the number of commands that this node has lately applied within `time`.
+    pub(crate) fn commands_applied_within(&self, time: Duration) -> usize {
+        self.apply_cost.lock().commands_within(time)
+    }
+
     /// Locks the state for reading if that does not block.
     #[doc(hidden)]
     pub fn try_read(&self) -> Option<RecursiveRwLockReadGuard<'_, AppliedState>> {
@@ -391,8 +404,10 @@ impl Replica {
         observer::notify(self.shard, position, &state.ledger);
         // A run of entries would otherwise take the lock again before any waiting reader wakes.
         RecursiveRwLockWriteGuard::unlock_fair(guard);
+        let took = runtime::now() - began;
+        self.note_apply_time(batch.count(), took);
         if let Some(timer) = self.timer.get() {
-            timer(runtime::now() - began);
+            timer(took);
         }
         self.commands.fetch_add(batch.count() as u64, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);

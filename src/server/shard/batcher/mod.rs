@@ -30,6 +30,19 @@ use crate::runtime::{self, Instant, suspend};
 /// The most heavy commands that one turn of a lane adds to an entry: 4,000 lines at worst.
 const HEAVY_COMMANDS_MAX: usize = 40;
 
+/// The number of full entries that a replica must be able to apply within `raft.pause_after_ms`.
+/// It acknowledges nothing while it applies, so larger entries would pause a busy shard.
+const ENTRIES_PER_PAUSE: u32 = 8;
+/// The commands that an entry may always take, to share the cost of its commit.
+const ENTRY_COMMANDS_MIN: usize = 32;
+
+/// The size up to which a lane may fill an entry.
+#[derive(Debug, Clone, Copy)]
+struct EntryShare {
+    bytes: usize,
+    commands: usize,
+}
+
 /// Returns the wall clock, or `None` while it does not agree with a majority of the members.
 // Released: its public shape is fixed.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
@@ -119,11 +132,9 @@ impl Batcher {
                 }
                 delivery = deliveries.recv() => {
                     let Some(delivery) = delivery else { return };
-                    self.receive(delivery.statements).await;
-                    for _ in 1..BATCHES_PER_LOOP {
-                        let Ok(delivery) = deliveries.try_recv() else { break };
-                        self.receive(delivery.statements).await;
-                    }
+                    let later = std::iter::from_fn(|| deliveries.try_recv().ok());
+                    let all = std::iter::once(delivery).chain(later).take(BATCHES_PER_LOOP);
+                    self.receive_all(all.map(|delivery| delivery.statements)).await;
                 }
                 _ = progress.changed(), if self.proposed.iter().any(|entry| entry.in_doubt) => {}
                 () = runtime::sleep_until(self.next_wakeup()), if self.is_waiting() => {}
@@ -182,22 +193,27 @@ impl Batcher {
         !self.proposed.is_empty() || !self.gate.parked.is_empty() || self.queued() > 0
     }
 
-    /// Passes statements through the gate. Raft shares the thread, and gets its turns meanwhile.
     async fn receive(&mut self, statements: Vec<QueuedStatement>) {
-        let mut statements = statements.into_iter();
+        self.receive_all([statements]).await;
+    }
+
+    /// Passes statements through the gate. Raft shares the thread, and gets its turns meanwhile.
+    async fn receive_all(&mut self, deliveries: impl IntoIterator<Item = Vec<QueuedStatement>>) {
         let mut began = None;
-        while let Some(next) = statements.as_slice().first() {
-            let is_light = matches!(next.statement(), Statement::Command(it)
-                if it.is_place() && !it.has_options());
-            let count = if is_light { PREFETCH_MAX } else { HEAVY_AT_ONCE };
-            if statements.len() > count
-                && *began.get_or_insert_with(runtime::now) + self.gate_turn <= runtime::now()
-            {
-                // After a mere yield, the runtime would not poll its sockets and timers.
-                runtime::sleep(Duration::from_millis(1)).await;
-                began = Some(runtime::now());
+        for statements in deliveries {
+            let mut statements = statements.into_iter();
+            while let Some(next) = statements.as_slice().first() {
+                let is_light = matches!(next.statement(), Statement::Command(it)
+                    if it.is_place() && !it.has_options());
+                let count = if is_light { PREFETCH_MAX } else { HEAVY_AT_ONCE };
+                if began.is_some_and(|began| began + self.gate_turn <= runtime::now()) {
+                    // After a mere yield, the runtime would not poll its sockets and timers.
+                    runtime::sleep(Duration::from_millis(1)).await;
+                    began = None;
+                }
+                began.get_or_insert_with(runtime::now);
+                self.gate.take_all(statements.by_ref().take(count));
             }
-            self.gate.take_all(statements.by_ref().take(count));
         }
     }
 
@@ -246,12 +262,14 @@ impl Batcher {
         let schema = self.group.replica().schema.version();
         let mut builder = EntryBuilder::new(self.limits.entry_bytes_max, schema);
         let mut commands = Vec::new();
+        let whole = EntryShare { bytes: usize::MAX, commands: self.entry_commands_max() };
         // The finish lane goes first, but leaves half of the entry to waiting placements.
-        let half = self.limits.entry_bytes_max / 2;
-        let share = if self.gate.places.is_empty() { usize::MAX } else { half };
+        let half =
+            EntryShare { bytes: self.limits.entry_bytes_max / 2, commands: whole.commands / 2 };
+        let share = if self.gate.places.is_empty() { whole } else { half };
         self.fill(GateLane::Finish, share, &mut builder, &mut commands);
-        self.fill(GateLane::Place, usize::MAX, &mut builder, &mut commands);
-        self.fill(GateLane::Finish, usize::MAX, &mut builder, &mut commands);
+        self.fill(GateLane::Place, whole, &mut builder, &mut commands);
+        self.fill(GateLane::Finish, whole, &mut builder, &mut commands);
         if commands.is_empty() {
             return None;
         }
@@ -271,15 +289,23 @@ impl Batcher {
         Some(PreparedEntry { ticket, leader, payload: builder.finish(stamp) })
     }
 
+    fn entry_commands_max(&self) -> usize {
+        let time = self.limits.pause_after / ENTRIES_PER_PAUSE;
+        self.group.replica().commands_applied_within(time).max(ENTRY_COMMANDS_MIN)
+    }
+
     fn fill(
         &mut self,
         lane: GateLane,
-        bytes_share: usize,
+        share: EntryShare,
         builder: &mut EntryBuilder,
         commands: &mut Vec<AdmittedCommand>,
     ) {
         let mut heavy = 0;
-        while builder.bytes() < bytes_share && heavy < HEAVY_COMMANDS_MAX {
+        while builder.bytes() < share.bytes
+            && commands.len() < share.commands
+            && heavy < HEAVY_COMMANDS_MAX
+        {
             let queue = self.gate.queue(lane);
             let Some(next) = queue.front() else { return };
             if !builder.push(next.queued.command()) {

@@ -77,6 +77,22 @@ fn a_long_batch_gives_up_the_thread_when_its_turn_is_over_and_keeps_its_order() 
 }
 
 #[test]
+fn many_short_calls_give_up_the_thread_like_one_long_batch() {
+    run(async {
+        let mut harness = Harness::open(limits(), 2).await;
+        harness.batcher.gate_turn = Duration::ZERO;
+        let mut calls = Vec::new();
+        let mut deliveries = Vec::new();
+        for key in ["a", "b"] {
+            calls.push(harness.send(vec![place(key, 1).into()], LONG));
+            deliveries.push(harness.deliveries.recv().await.expect("the call").statements);
+        }
+        assert!(Box::pin(harness.batcher.receive_all(deliveries)).now_or_never().is_none());
+        assert_eq!(harness.batcher.queued(), 1);
+    });
+}
+
+#[test]
 fn an_entry_is_capped_in_bytes() {
     run(async {
         let mut harness =
@@ -196,6 +212,25 @@ fn statement_that_only_waits_for_a_commit_is_not_shed() {
         held(one(first).await);
         held(one(second).await);
         assert!(is_sold_out(&one(parked).await));
+    });
+}
+
+/// Busy replicas needed longer than `pause_after` for one entry, and the shard paused.
+#[test]
+fn entry_takes_only_the_commands_that_a_replica_applies_in_time() {
+    run(async {
+        let in_time = LONG / ENTRIES_PER_PAUSE;
+        let speeds = [(Duration::ZERO, 300), (in_time / 100, 100), (in_time, ENTRY_COMMANDS_MIN)];
+        for (cost, count) in speeds {
+            let mut harness = Harness::open(ShardLimits { queue_max: 999, ..limits() }, 999).await;
+            // The weight outdoes the entries that made the item.
+            harness.alone.group.replica().note_apply_time(1_000_000, cost * 999_000);
+            let places = (0..300).map(|number| Statement::from(place(&format!("k{number}"), 1)));
+            let _answers = harness.send(places.collect(), LONG);
+            harness.deliver().await;
+            harness.gather();
+            assert_eq!(harness.batcher.under_way(), (1, count));
+        }
     });
 }
 
