@@ -237,6 +237,7 @@ impl Client {
                 state.stalled_at.get_or_insert_with(|| node.clone());
             }
             let setback = failure.setback();
+            let has_no_connection = matches!(failure, AttemptFailure::Unreachable(_));
             let pause = self.record(&mut state, failure, &node, until);
             if let Some(refusal) = self.refusal_of_token(&mut state, &node) {
                 let result = Err(CallError::Refused(refusal));
@@ -248,6 +249,9 @@ impl Client {
                 break;
             }
             node = self.next_node(&request, &state, &node, is_stall);
+            if has_no_connection && state.stalled_at.is_none() {
+                node = self.prefer_connected(&request, node);
+            }
             redirects = 0;
             let left = self.time_left(&state, until);
             let relief = self.relief(&request, setback, left);

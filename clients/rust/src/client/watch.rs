@@ -14,7 +14,7 @@ use futures_util::future::{Either, select};
 
 use super::request::ClientRequest;
 use super::{Client, Failure, Incoming, Outgoing};
-use crate::runtime::{Instant, now, sleep, timeout};
+use crate::runtime::{Instant, now, sleep, spawn, timeout};
 
 /// An attempt waits this many tenths of its time before a probe, and the probe as long.
 const PATIENCE_TENTHS: u32 = 3;
@@ -90,8 +90,12 @@ impl Client {
         liveness.of(node).has_vanished_since(sent_at) && budget.take_spare()
     }
 
+    /// The probe outlives its attempt, because its end would close a connection of the reserve.
     async fn answers_probe(&self, node: &str, until: Instant) -> bool {
-        self.ask(node, Outgoing::get(node, "/livez"), until).await.is_ok()
+        let client = self.clone();
+        let node = node.to_owned();
+        let probe = async move { client.ask(&node, Outgoing::get(&node, "/livez"), until).await };
+        matches!(spawn(probe).await, Ok(Ok(_)))
     }
 
     /// Hands a request to the transport, and notes whether the node has answered.

@@ -196,8 +196,9 @@ impl Client {
             // The batch has its own task, so that it survives the cancellation of any caller.
             drop(spawn(BatchTask { client: self.clone(), id }.run()));
         }
-        // That task may belong to another runtime, which can stop.
-        let lost = match timeout_at(deadline.attempt + GRACE, result).await {
+        // That task may belong to another runtime, which can stop. Its own timeout must come
+        // first, because only it knows that a batch has never left.
+        let lost = match timeout_at(deadline.attempt + 2 * GRACE, result).await {
             Ok(Ok(batched)) => return batched,
             Ok(Err(_)) => "the runtime that carried the batch has stopped".to_owned(),
             Err(elapsed) => elapsed.to_string(),

@@ -67,11 +67,15 @@ impl RequestKind {
 }
 
 impl Client {
-    /// Returns the node for a first attempt. An urgent call prefers a node with an open connection,
-    /// because shed placements move the rotation to nodes that may accept none.
+    /// Returns the node for a first attempt.
     pub(super) fn first_node(&self, request: &ClientRequest) -> String {
+        self.prefer_connected(request, self.shared.addresses.first(request.route.as_deref()))
+    }
+
+    /// Returns `usual`, unless an urgent call has an open connection only to another node. Shed
+    /// placements move the rotation to nodes that may accept none.
+    pub(super) fn prefer_connected(&self, request: &ClientRequest, usual: String) -> String {
         let addresses = &self.shared.addresses;
-        let usual = addresses.first(request.route.as_deref());
         let is_connected = |node: &String| self.shared.transport.is_connected(node);
         if request.urgency() == Urgency::Ordinary || is_connected(&usual) {
             return usual;

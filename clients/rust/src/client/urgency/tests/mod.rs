@@ -2,8 +2,10 @@
 
 mod node;
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use self::node::{Door, FakeNode};
@@ -11,7 +13,7 @@ use crate::client::{
     CallError, Checkout, CheckoutOutcome, Client, ClientConfig, ConfirmOptions, Purchase,
     Reservation, Selection,
 };
-use crate::runtime::{now, timeout};
+use crate::runtime::{now, sleep, timeout};
 
 /// The time of a placement that cannot succeed.
 const BRIEF: Duration = Duration::from_millis(400);
@@ -71,12 +73,13 @@ async fn finish_in_a_rush(node_count: usize, is_batching: bool) {
         let client = client.clone();
         tokio::spawn(async move {
             loop {
-                place_in_vain(&client, &key).await;
+                client.reserve(&order(), &key, client.deadline()).await.unwrap_err();
             }
         });
     }
     for round in 0..2 {
-        place_in_vain(&client, "late").await;
+        // Meanwhile the crowd loses every connection that it can get.
+        sleep(BRIEF).await;
         let part = round * 10..(round + 1) * 10;
         let voiding = keys("voiding", 10);
         let within = Duration::from_secs(10);
@@ -136,6 +139,41 @@ async fn urgent_call_goes_to_the_connected_node_after_the_rotation_has_moved() {
     place_in_vain(&client, "late").await;
     assert_ne!(client.shared.addresses.first(None), nodes[0].url());
     confirm(&client, "early", WITHOUT_DIAL).await.unwrap();
+}
+
+#[tokio::test]
+async fn urgent_call_returns_to_a_connected_node_after_an_ignored_dial() {
+    let mut nodes = [FakeNode::start(), FakeNode::start(), FakeNode::start()];
+    let client = Client::new(config_of(&nodes)).unwrap().with_batching(false);
+    nodes[1..].iter_mut().for_each(FakeNode::overload);
+    client.shared.addresses.after_failure_of(&nodes[0].url());
+    // It begins at the second node, because the client has no connection yet.
+    let mut confirming = pin!(confirm(&client, "early", Duration::from_secs(10)));
+    assert!(confirming.as_mut().now_or_never().is_none());
+    client.shared.addresses.replace(&nodes[1].url(), &nodes[0].url());
+    place(&client, "early").await;
+    client.shared.addresses.replace(&nodes[0].url(), &nodes[2].url());
+    confirming.await.unwrap();
+    assert_eq!(client.shared.addresses.first(None), nodes[2].url(), "the third has had no try");
+}
+
+#[tokio::test]
+async fn probe_keeps_its_connection_although_its_attempt_ends() {
+    let nodes = [FakeNode::start(), FakeNode::start()];
+    let long = Duration::from_secs(600);
+    let config = ClientConfig { operation_within: long, attempt_within: long, ..config_of(&nodes) };
+    let client = Client::new(config).unwrap().with_batching(false);
+    client.reserve(&hold(), "early", client.deadline()).await.unwrap();
+    nodes[0].set_door(Door::Vanished);
+    // After a stall, the client probes at once.
+    client.shared.stalls.add("x");
+    let purchase = hold();
+    tokio::select! {
+        _ = client.reserve(&purchase, "late", client.deadline()) => panic!("nothing is answered"),
+        () = nodes[0].wait_for_arrivals(3) => {}
+    }
+    assert!(nodes[0].arrivals().iter().any(|it| it.path == "/livez"));
+    assert!(client.shared.transport.is_connected(&nodes[0].url()));
 }
 
 #[tokio::test]

@@ -124,6 +124,8 @@ async fn accept(listener: Arc<TcpListener>, state: watch::Sender<NodeState>) {
 struct Operation {
     verb: String,
     key: String,
+    /// A real node admits such a placement although its replica lacks the key.
+    reacquires: bool,
 }
 
 impl Operation {
@@ -157,7 +159,8 @@ async fn serve(
     } else {
         let verb = path.rsplit('/').next().unwrap().to_owned();
         let key = head.headers.get(HEADER_KEY).map_or("", |key| key.to_str().unwrap());
-        vec![Operation { verb, key: key.to_owned() }]
+        let terms: Value = serde_json::from_slice(&body).unwrap_or_default();
+        vec![Operation { verb, key: key.to_owned(), reacquires: terms["reacquire"] == true }]
     };
     let keys = operations.iter().map(|operation| operation.key.clone()).collect();
     let is_marked = head.headers.get("holdfast-urgent").is_some_and(|value| value == "true");
@@ -180,7 +183,13 @@ fn operations_of_batch(body: &[u8]) -> Vec<Operation> {
     let batch: Value = serde_json::from_slice(body).unwrap();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let operations = batch["operations"].as_array().unwrap().iter();
-    operations.map(|it| Operation { verb: text(&it["op"]), key: text(&it["key"]) }).collect()
+    operations
+        .map(|it| Operation {
+            verb: text(&it["op"]),
+            key: text(&it["key"]),
+            reacquires: it["reacquire"] == true,
+        })
+        .collect()
 }
 
 /// Returns false if the request is shed.
@@ -188,8 +197,9 @@ async fn admit(state: &watch::Sender<NodeState>, operations: &[Operation]) -> bo
     if state.borrow().door == Door::Vanished {
         return pending().await;
     }
-    let is_new =
-        |it: &&Operation| it.is_placement() && !state.borrow().granted_keys.contains(&it.key);
+    let is_new = |it: &&Operation| {
+        it.is_placement() && !it.reacquires && !state.borrow().granted_keys.contains(&it.key)
+    };
     let new_keys = Vec::from_iter(operations.iter().filter(is_new).map(|it| it.key.clone()));
     if new_keys.is_empty() {
         return true;
