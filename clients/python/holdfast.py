@@ -119,6 +119,12 @@ _LANES: Sequence[_Lane] = ("urgent", "ordinary")
 
 _BATCH_MAX = 500
 _BATCHES_IN_FLIGHT = 2
+# A batch ends with its earliest call. So a call stays out if it has less than this share of the
+# others' time: in a rush, some retry would otherwise make every batch time out.
+_TIMELY_SHARE = 0.75
+# The most batches of stalled urgent calls in flight. Each hold stalls by itself, so one short pause
+# would otherwise turn all confirms into single requests.
+_URGENT_APART_MAX = 8
 # A batch that is unanswered for this long may be stalled, so other subjects stop waiting for it.
 _LINGER_SECONDS = 0.05
 # A node answers a batch only with its slowest operation, so a batch of several subjects gets a
@@ -1227,8 +1233,10 @@ class _BatchQueue:
     A stalled subject has batches of its own, which never linger.
     """
 
-    def __init__(self, stalls: _Stalls) -> None:
+    def __init__(self, stalls: _Stalls, lane: _Lane) -> None:
         self._stalls = stalls
+        self._apart_max = _URGENT_APART_MAX if lane == "urgent" else math.inf
+        self._apart: set[_Batch] = set()
         self._waiting: dict[_Subject, dict[_Queued, None]] = {}
         self._batches_of: Counter[_Subject] = Counter()
         self._shared: set[_Batch] = set()
@@ -1246,7 +1254,7 @@ class _BatchQueue:
         """Returns how long the subject must wait, unless a batch ends meanwhile."""
         if self._batches_of[subject] >= _BATCHES_IN_FLIGHT:
             return math.inf
-        return 0 if self._stalls.find(subject) else self.seconds_of_linger()
+        return 0 if self._goes_apart(subject) else self.seconds_of_linger()
 
     def seconds_of_linger(self) -> float:
         """Returns the time until fewer than `_BATCHES_IN_FLIGHT` batches linger."""
@@ -1266,7 +1274,7 @@ class _BatchQueue:
     def take(self, first: _Queued) -> _Batch:
         """Takes `first`, which has room, and the attempts that may travel with it."""
         self.remove(first)
-        is_apart = self._stalls.find(first.subject) is not None
+        is_apart = self._goes_apart(first.subject)
         members = [first]
         for subject in [first.subject] if is_apart else self._waiting:
             if len(members) == _BATCH_MAX:
@@ -1285,12 +1293,12 @@ class _BatchQueue:
                 self._waiting[subject] = self._waiting.pop(subject)
         linger = _LINGER_SECONDS + _SECONDS_PER_SUBJECT * len(subjects)
         batch = _Batch(members, subjects, time.monotonic() + linger)
-        if not is_apart:
-            self._shared.add(batch)
+        (self._apart if is_apart else self._shared).add(batch)
         return batch
 
     def finish(self, batch: _Batch) -> None:
         self._shared.discard(batch)
+        self._apart.discard(batch)
         for subject in batch.subjects:
             self._batches_of[subject] -= 1
             if not self._batches_of[subject]:
@@ -1299,7 +1307,10 @@ class _BatchQueue:
             queued.finished = True
 
     def _may_share(self, subject: _Subject) -> bool:
-        return self._batches_of[subject] < _BATCHES_IN_FLIGHT and not self._stalls.find(subject)
+        return self._batches_of[subject] < _BATCHES_IN_FLIGHT and not self._goes_apart(subject)
+
+    def _goes_apart(self, subject: _Subject) -> bool:
+        return len(self._apart) < self._apart_max and self._stalls.find(subject) is not None
 
 
 def _classify(
@@ -2562,10 +2573,14 @@ class _BaseClient(ABC):
         path = f"/v1/holds/{_segment('hold_id', hold_id)}/{verb}"
         call = _Call("POST", path, body, _check_header("key", key))
         deadline = time.monotonic() + self._timeout
-        last, doubt = await self._checked_call(call, deadline)
-        return await self._changed(
-            call, last, doubt or again, deadline, is_confirm=verb == "confirm"
-        )
+        is_confirm = verb == "confirm"
+        # Single confirms could not keep up with the payments of batched placements.
+        operation = {"op": verb, "hold": hold_id, "key": key} | body if is_confirm else None
+        if early := _early_refusal(body):
+            last, doubt = early, False
+        else:
+            last, doubt = await self._retry(call, self._sender(call, operation), deadline)
+        return await self._changed(call, last, doubt or again, deadline, is_confirm)
 
     async def _changed(
         self, call: _Call, last: _Attempt, doubt: bool, deadline: float, is_confirm: bool = False
@@ -2702,9 +2717,20 @@ class _BaseClient(ABC):
             return _UNSENT
         return own.result or await self._send(own.call, own.turn)
 
+    def _without_late(self, members: list[_Queued]) -> list[_Queued]:
+        """Returns the attempts that may share a batch, and ends the others as not sent."""
+        now = time.monotonic()
+        ample = min(self._attempt_timeout, self._timeout / 4)
+        left = {it: min(max(it.turn.deadline - now, 0), ample) for it in members}
+        least = _TIMELY_SHARE * max(left.values())
+        for queued in members:
+            if left[queued] < least:
+                queued.result = _UNSENT
+        return [it for it in members if left[it] >= least]
+
     async def _send_batch(self, batch: _Batch) -> None:
         """Makes one attempt for all operations, and gives each its result."""
-        members = batch.members
+        members = self._without_late(batch.members)
         if len(members) == 1:
             members[0].result = await self._send(members[0].call, members[0].turn)
             return
@@ -2723,9 +2749,12 @@ class _BaseClient(ABC):
         )
         whole = await self._send(call, turn)
         if whole.kind != "ok" or whole.node is None:
+            is_limited = whole.slug == "too-many-requests"
             for queued in members:
                 # A body limit or a proxy's list of routes may let single calls pass.
-                queued.result = None if whole.kind == "refused" else whole
+                # A tenant's limit keeps a part for confirms, which a mixed batch cannot use.
+                is_spared = is_limited and queued.operation["op"] == "confirm"
+                queued.result = None if whole.kind == "refused" or is_spared else whole
             return
         results = [_batch_result(it.call, whole, at, "hold") for at, it in enumerate(members)]
         if not any(result.is_stalled() for result in results):
@@ -3188,7 +3217,7 @@ class _ProcessState:
         mutex = threading.RLock()
         self.lock = threading.Condition(mutex)
         self.pools = [_SocketPool(reserve, mutex) for _ in range(node_count)]
-        self.queues = {lane: _BatchQueue(stalls) for lane in _LANES}
+        self.queues = {lane: _BatchQueue(stalls, lane) for lane in _LANES}
         _STATES.add(self)
 
     def wait_for(self, is_ready: Callable[[], bool], seconds: float) -> bool:

@@ -65,7 +65,7 @@ test("a call in doubt goes before new calls", async (t) => {
   const { url, next } = await serve(t);
   const client = new Client(url, { ...PATIENT, inFlightMax: 1 });
   const keys = Array.from({ length: 200 }, (_, at) => `k${at}`);
-  const calls = keys.map((key) => client.confirm("h", { key }));
+  const calls = keys.map((key) => client.release("h", { key }));
   (await next()).drop();
   const order = [];
   while (order.length < keys.length) {
@@ -81,8 +81,8 @@ test("a call that was sent once stays unknown, and so does one with `again`", as
   const { url, next } = await serve(t);
   const client = new Client(url, { timeoutMs: 1_500, attemptTimeoutMs: 9_000, inFlightMax: 1 });
   const calls = [{ key: "a" }, { key: "b" }, { key: "c" }, { key: "d", again: true }];
-  const results = Promise.all(calls.map((options) => client.confirm("h", options)));
-  // An exchange is urgent, and so waits behind the confirms.
+  const results = Promise.all(calls.map((options) => client.release("h", options)));
+  // An exchange is urgent, and so waits behind the releases.
   const exchange = { key: "e", returns: { hold: "h", quantity: 1 }, confirm: true };
   const placed = client.place("x", exchange);
   (await next()).drop();
@@ -97,11 +97,12 @@ test("a process without a free descriptor has sent nothing", async (t) => {
     const client = new Client("${url}", { timeoutMs: 500 });
     const { stdout } = process;
     fetch("data:,").then(async () => {
-      try { for (;;) require("node:fs").openSync("/dev/null"); } catch {}
+      // Merely taking all descriptors would leave one that another thread closes later.
+      require("node:child_process").execSync("prlimit --nofile=3 --pid " + process.pid);
       stdout.write(JSON.stringify(await client.confirm("h", { key: "k" })));
     });`;
-  const limited = ["-c", 'ulimit -n 64 && exec "$0" -e "$1"', process.execPath, program];
-  const result = JSON.parse(execFileSync("sh", limited, { cwd: import.meta.dirname }));
+  const options = { cwd: import.meta.dirname };
+  const result = JSON.parse(execFileSync(process.execPath, ["-e", program], options));
   assert.equal(result.reason, "unavailable", result.detail);
   assert.match(result.detail, /EMFILE/);
 });
@@ -150,4 +151,17 @@ test("the bound must be a positive integer", () => {
   for (const inFlightMax of [0, -1, 1.5, NaN, Infinity, "8"]) {
     assert.throws(() => new Client("http://127.0.0.1:1", { inFlightMax }), /inFlightMax/);
   }
+});
+
+test("a call near its deadline does not shorten the batch of later calls", async (t) => {
+  const { url, next } = await serve(t);
+  const client = new Client(url, { timeoutMs: 60_000, attemptTimeoutMs: 20_000 });
+  const early = client.confirm("h", { key: "early" });
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => now() + 50_000);
+  const later = client.confirm("h", { key: "later" });
+  const { key, headers, answer } = await next();
+  assert.deepEqual([key, Number(headers["holdfast-deadline-ms"]) > 10_000], ["later", true]);
+  answer();
+  assert.deepEqual([(await early).reason, (await later).outcome], ["unavailable", "done"]);
 });

@@ -162,3 +162,21 @@ def test_call_goes_on_after_a_node_that_lost_its_tokens(nodes, wiped, language):
         some = [empty, f"http://{bound(stack)}", urls[0]]
         results = shop.run(language, some, [read, place], token=wrong)
     assert [each["reason"] for each in results] == ["unauthenticated"] * 2
+
+
+def test_call_near_its_deadline_does_not_shorten_the_batch_of_later_calls(shop_node, monkeypatch):
+    shop = Shop(shop_node, 2)
+    holds = [shop.prepare("place", key) for key in ("early", "later")]
+    monotonic = time.monotonic
+
+    async def confirm_later():
+        monkeypatch.setattr(time, "monotonic", lambda: monotonic() + 500)
+        return await client.confirm(holds[1], key="later")
+
+    async def confirm_both():
+        async with client:
+            return await asyncio.gather(client.confirm(holds[0], key="early"), confirm_later())
+
+    client = AsyncClient(shop_node, tenant=shop.tenant, timeout=600, attempt_timeout=200)
+    early, later = asyncio.run(confirm_both())
+    assert (early.reason, type(later)) == ("unavailable", Done)

@@ -1,6 +1,7 @@
 """The checkout of every client: the money and the units agree, whatever interrupts it."""
 
 import asyncio
+import json
 import subprocess
 
 import pytest
@@ -138,6 +139,10 @@ class DuringPayment(Proxy):
     def forward(self, request):
         if request.path.endswith("/confirm"):
             self.act(request.path.split("/")[3])
+        elif request.path.endswith(":batch"):
+            for operation in json.loads(request.body)["operations"]:
+                if operation["op"] == "confirm":
+                    self.act(operation["hold"])
         return super().forward(request)
 
 

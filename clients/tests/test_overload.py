@@ -256,9 +256,9 @@ def test_crowd_shares_probes_and_leaves_within_the_budget(shop: Shop, language: 
         Proxy(shop.node, ["409 sold-out"]) as other,
         Conductor({"/begin/0": lambda: began.append(time.monotonic())}) as conductor,
     ):
-        # The retry of a confirm needs no token, so only the early leave is bounded.
+        # The retry of a release needs no token, so only the early leave is bounded.
         calls = [
-            {"call": "confirm", "target": f"h{n}", "options": {"key": "k"}} for n in range(120)
+            {"call": "release", "target": f"h{n}", "options": {"key": "k"}} for n in range(120)
         ]
         if language == "rust":
             # It would send them in one batch.

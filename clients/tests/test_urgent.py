@@ -6,6 +6,7 @@ An overloaded node closes the connection of each placement that it sheds, and ac
 import json
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 
@@ -22,6 +23,7 @@ RESERVE_MAX = 4
 # The key of a new buyer begins with this. A node would look the key up.
 NEW = "new-"
 URGENT = "holdfast-urgent"
+PAUSED = SHED | {"type": "/problems/item-paused", "reason": "quorum-lost"}
 Step = Callable[[], object]
 
 
@@ -45,6 +47,12 @@ def is_placement(request: Request) -> bool:
 
 def has_new_placement(request: Request) -> bool:
     return is_placement(request) and any(key.startswith(NEW) for key in keys_of(request))
+
+
+def has_confirm(request: Request) -> bool:
+    if request.path == BATCH:
+        return any(it["op"] == "confirm" for it in json.loads(request.body)["operations"])
+    return request.path.endswith("/confirm")
 
 
 def placement(key: str) -> Json:
@@ -164,6 +172,41 @@ class SlowDoor(Proxy):
                 self.waiting += 1
             self.resume.wait(60)
         return super().forward(request)
+
+
+class SlowConfirms(Proxy):
+    """Answers one new placement after the other, and takes a while for each request of confirms."""
+
+    def __init__(self, node: str) -> None:
+        self.door = threading.Lock()
+        super().__init__(node, ["pass"])
+
+    def forward(self, request: Request) -> Answer:
+        if has_confirm(request):
+            time.sleep(1)
+            return super().forward(request)
+        with self.door:
+            return super().forward(request)
+
+
+class BriefPause(SlowConfirms):
+    """Also answers the first confirm of each hold with `item-paused`."""
+
+    def __init__(self, node: str) -> None:
+        self.paused: set[str] = set()
+        super().__init__(node)
+
+    def forward(self, request: Request) -> Answer:
+        holds = [request.path.split("/")[-2]]
+        if request.path == BATCH:
+            holds = [it["hold"] for it in json.loads(request.body)["operations"]]
+        if self.paused.issuperset(holds):
+            return super().forward(request)
+        self.paused.update(holds)
+        if request.path != BATCH:
+            return 503, json.dumps(PAUSED).encode(), {}
+        results = [{"status": 503, "problem": PAUSED} for _ in holds]
+        return 200, json.dumps({"results": results}).encode(), {}
 
 
 @contextmanager
@@ -291,3 +334,26 @@ def test_urgent_placements_have_the_header_and_share_no_batch_with_new_ones(
     for request in filter(is_placement, node.requests):
         [is_new] = {key.startswith(NEW) for key in keys_of(request)}
         assert request.headers.get(URGENT) == (None if is_new else "true")
+
+
+@pytest.mark.parametrize("language", ["python", "asyncio", "typescript"])
+def test_confirms_gather_in_batches_although_payments_end_one_by_one(
+    shop: Shop, language: str
+) -> None:
+    """Single confirms once fell behind the batched placements, and paid orders stayed pending."""
+    calls = [purchase(f"paid-{n}", is_batched=False, paid=True) for n in range(100)]
+    with SlowConfirms(shop.node) as node:
+        assert outcomes(shop.run(language, [node.url], calls, 60_000)) == ["sold"] * 100
+    requests = list(filter(has_confirm, node.requests))
+    assert len(requests) < 70
+    assert {it.headers.get(URGENT) for it in requests if it.path == BATCH} == {"true"}
+
+
+@pytest.mark.parametrize("language", ["python", "asyncio", "typescript"])
+def test_brief_pause_does_not_turn_all_confirms_into_single_requests(
+    shop: Shop, language: str
+) -> None:
+    calls = confirms(shop, 100)
+    with BriefPause(shop.node) as node:
+        assert outcomes(shop.run(language, [node.url], calls, 60_000)) == ["done"] * 100
+    assert len(node.requests) < 90

@@ -674,6 +674,11 @@ const IN_FLIGHT_MAX = 128;
 const ONE_SUBJECT_SHARE = 1 / 2;
 const ALL_STALLED_SHARE = 1 / 4;
 /**
+ * A batch ends with its earliest call. So a call stays out if it has less than this share of the
+ * others' time: in a rush, some retry would otherwise make every batch time out.
+ */
+const TIMELY_SHARE = 0.75;
+/**
  * A node answers a batch only with its slowest operation, so a batch of several subjects gets a
  * short deadline. The least one exceeds a bucket's default wait for stock.
  */
@@ -713,6 +718,13 @@ const DIALS_MAX = 4;
 const DIAL_WAIT_MS_MAX = 800;
 /** The most idle connections to one node that are left to urgent calls. Each costs a dial. */
 const RESERVE_MAX = 4;
+/**
+ * The most stalled subjects whose urgent calls travel apart at one time. Each hold stalls by
+ * itself, so one short pause would otherwise turn all confirms into single requests.
+ */
+const URGENT_APART_MAX = 8;
+/** The longest time for which an urgent batch keeps later ones waiting. */
+const LINGER_MS = 200;
 /** The client's own connections stay open for this long, so that they outlast a card payment. */
 const IDLE_MS = 30_000;
 /** A hidden pool reports no connection, so a dial counts until its answer, or for this long. */
@@ -1518,7 +1530,7 @@ function condition(options: Json): string | undefined {
 
 /** Runs `task` after `ms`, or as soon as `signal` aborts. Returns a function that cancels it. */
 function schedule(task: () => void, ms: number, signal?: AbortSignal): () => void {
-  const timer = setTimeout(run, signal?.aborted ? 0 : Math.min(ms, TIMER_MS_MAX));
+  const timer = setTimeout(run, signal?.aborted || ms < 0 ? 0 : Math.min(ms, TIMER_MS_MAX));
   signal?.addEventListener("abort", run);
   function cancel(): void {
     clearTimeout(timer);
@@ -2091,6 +2103,12 @@ export class Client {
   readonly #reserve = new Reserve();
   /** The times that the latest decided changes of items and holds have taken. */
   readonly #latenciesMs: number[] = [];
+  /** The urgent attempts that wait for the next batch. */
+  readonly #gathering: Queued[] = [];
+  /** The urgent batches that have neither ended nor been under way for `LINGER_MS`. */
+  #lingering = 0;
+  /** The batches in flight of stalled urgent calls. */
+  #urgentApart = 0;
   #current = 0;
   #queue: Queued[] = [];
 
@@ -2314,8 +2332,7 @@ export class Client {
     }
     const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
-    const send = (turn: Turn): Promise<Attempt> => this.#submit(operation, call, turn);
-    const attempts = await this.#retry(call, send, deadline);
+    const attempts = await this.#batchedCall(operation, call, deadline);
     if (order) return verdict(attempts.last, "");
     return this.#changed(call, "ship", attempts, deadline);
   }
@@ -2798,7 +2815,9 @@ export class Client {
     const path = `/v1/holds/${segment("holdId", holdId)}/${verb}`;
     const deadline = this.#deadline();
     const call = { method: "POST", path, body, key };
-    const { last, doubt } = await this.#checkedCall(call, deadline);
+    const { last, doubt } = await (verb === "confirm" && !earlyRefusal(body)
+      ? this.#batchedCall({ op: verb, hold: holdId, key, ...body }, call, deadline)
+      : this.#checkedCall(call, deadline));
     return this.#changed(call, verb, { last, doubt: doubt || Boolean(given.again) }, deadline);
   }
 
@@ -2856,6 +2875,11 @@ export class Client {
     const repeatable = call.repeatable ?? (call.method === "GET" || call.key !== undefined);
     const send = (turn: Turn): Promise<Attempt> => this.#send(sent, turn);
     return this.#retry({ ...call, repeatable }, send, deadline + waitMs);
+  }
+
+  /** Makes a call whose attempts may travel in batches, as `operation`. */
+  #batchedCall(operation: Json, call: Call, deadline: number): Promise<Attempts> {
+    return this.#retry(call, (turn) => this.#submit(operation, call, turn), deadline);
   }
 
   async #retry(
@@ -2960,10 +2984,36 @@ export class Client {
     const groups = Map.groupBy(due, ({ call, subject }) =>
       this.#stalls.find(subject) ? `${laneOf(call)}/${subject}` : laneOf(call),
     );
-    for (const group of groups.values()) {
+    for (const [name, group] of groups) {
       for (let at = 0; at < group.length; at += BATCH_MAX) {
-        void this.#sendBatch(group.slice(at, at + BATCH_MAX));
+        const batch = group.slice(at, at + BATCH_MAX);
+        if (!name.startsWith("urgent") || IS_WORKERD) {
+          void this.#sendBatch(batch);
+        } else if (name === "urgent" || this.#urgentApart === URGENT_APART_MAX) {
+          this.#gathering.push(...batch);
+        } else {
+          this.#urgentApart++;
+          void this.#sendBatch(batch).finally(() => this.#urgentApart--);
+        }
       }
+    }
+    this.#sendGathered();
+  }
+
+  /**
+   * Sends the urgent attempts, which gather while every reserved connection has a batch. Payments
+   * end one by one, and single confirms could not keep up with batched placements.
+   */
+  #sendGathered(): void {
+    while (this.#gathering.length > 0 && this.#lingering < RESERVE_MAX) {
+      this.#lingering++;
+      const sent = new AbortController();
+      const makeRoom = (): void => {
+        this.#lingering--;
+        this.#sendGathered();
+      };
+      schedule(makeRoom, LINGER_MS, sent.signal);
+      void this.#sendBatch(this.#gathering.splice(0, BATCH_MAX)).finally(() => sent.abort());
     }
   }
 
@@ -2979,7 +3029,22 @@ export class Client {
     return { ...call, answerWithinMs: MIXED_MS_MIN + extraMs };
   }
 
-  async #sendBatch(batch: Queued[]): Promise<void> {
+  /** Returns the attempts that may share a batch, and ends the others as not sent. */
+  #withoutLate(all: Queued[]): Queued[] {
+    const now = performance.now();
+    const ampleMs = Math.min(this.#attemptTimeoutMs, this.#timeoutMs / 4);
+    const leftMs = ({ turn }: Queued): number =>
+      Math.min(Math.max(turn.deadline - now, 0), ampleMs);
+    const leastMs = TIMELY_SHARE * Math.max(...all.map(leftMs));
+    const { timely = [], late = [] } = Object.groupBy(all, (queued) =>
+      leftMs(queued) >= leastMs ? "timely" : "late",
+    );
+    for (const queued of late) queued.resolve(attempt("retry", UNSENT));
+    return timely;
+  }
+
+  async #sendBatch(all: Queued[]): Promise<void> {
+    const batch = this.#withoutLate(all);
     const turn = {
       deadline: Math.min(...batch.map(({ turn }) => turn.deadline)),
       sendBy: Math.min(...batch.map(({ turn }) => turn.sendBy)),
@@ -2990,7 +3055,9 @@ export class Client {
     const whole = batch.length > 1 ? await this.#send(this.#batchCall(batch), turn) : undefined;
     let hasStall = false;
     for (const [at, queued] of batch.entries()) {
-      if (whole === undefined || whole.kind === "refused") {
+      // A tenant's limit keeps a part for confirms, which a mixed batch cannot use.
+      const isSpared = whole?.slug === "too-many-requests" && queued.operation.op === "confirm";
+      if (whole === undefined || whole.kind === "refused" || isSpared) {
         // A body limit or a proxy's list of routes may let single calls pass.
         queued.resolve(this.#send(queued.call, queued.turn));
       } else if (whole.kind === "ok" && whole.node !== undefined) {
@@ -3086,8 +3153,8 @@ export class Client {
         return this.#steer(call, node, crowded);
       }
       const response = await this.#fetch(connection, call, until, signal);
-      const json: unknown = await response.json().catch(() => undefined);
-      if (!signal.aborted) link.noteAnswer(connection, response);
+      const json: unknown = await response.json().catch(() => signal.throwIfAborted());
+      link.noteAnswer(connection, response);
       const last = answered(call, response, json);
       if (!isFailure(last) && connection.isOpen) link.servedAt = Math.max(link.servedAt, sentAt);
       const elapsedMs = performance.now() - sentAt;

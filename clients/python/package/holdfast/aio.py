@@ -269,7 +269,7 @@ class AsyncClient(_BaseClient):
         self._session: aiohttp.ClientSession | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._pools = [_LinkPool(self._reserve) for _ in self._nodes]
-        self._queues = {lane: _BatchQueue(self._stalls) for lane in _LANES}
+        self._queues = {lane: _BatchQueue(self._stalls, lane) for lane in _LANES}
         self._callers: dict[_Queued, asyncio.Future[None]] = {}
         self._senders: set[asyncio.Task[None]] = set()
         self._probes: set[asyncio.Task[bool]] = set()
