@@ -1,5 +1,5 @@
-//! The ways into a node that is not overloaded: its limit of connections, handshakes of clients
-//! that have left, a stalled machine, and a forwarded call whose leader has vanished.
+//! The ways into a node that is not overloaded: its limit of connections, handshakes, a stalled
+//! machine, and a forwarded call whose leader has vanished.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,36 +61,21 @@ async fn unfinished_confirm_above_the_limit_loses_its_connection() {
     assert!(callers.try_join_next().is_none(), "the connections within the limit stay");
 }
 
+/// rustls once asked every client for a second hello, with a key of the slowest curve.
 #[tokio::test]
-async fn client_that_has_closed_gets_no_handshake_but_a_plain_one_gets_its_answer() {
+async fn handshake_takes_one_round_trip_and_the_quick_curve() {
     let mut fleet = Fleet::prepare(Plan::new(1, 1).calm());
     fleet.enable_tls().await;
     fleet.found_by("https", 1).await;
-    let config = Credentials::default().tls();
     let name = "localhost".try_into().expect("a name");
+    let config = Credentials::default().tls();
     let mut client = rustls::ClientConnection::new(Arc::clone(&config), name).expect("a client");
-    let mut hello = Vec::new();
-    client.write_tls(&mut hello).expect("a hello");
-
-    fleet.freeze(1);
-    let send = async |bytes: &[u8], closes: bool| {
-        let mut stream = TcpStream::connect(fleet.http(1)).await.expect("the backlog has room");
-        stream.write_all(bytes).await.expect("the buffer has room");
-        if closes {
-            stream.shutdown().await.expect("it is connected");
-        }
-        stream
-    };
-    let mut left = send(&hello, true).await;
-    let mut waiting = send(&hello, false).await;
-    let mut plain = send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n", true).await;
-    fleet.thaw(1);
-
-    assert!(left.read_u8().await.is_err(), "the node has answered the hello");
-    assert_eq!(waiting.read_u8().await.expect("the node's hello"), hello[0]);
-    let mut answer = String::new();
-    plain.read_to_string(&mut answer).await.expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut stream = std::net::TcpStream::connect(fleet.http(1)).expect("it listens");
+    // The certificate comes after the key exchange, so it need not be trusted.
+    client.complete_io(&mut stream).ok();
+    assert_eq!(client.handshake_kind(), Some(rustls::HandshakeKind::Full));
+    let group = client.negotiated_key_exchange_group().map(|group| group.name());
+    assert_eq!(group, Some(rustls::NamedGroup::X25519));
 }
 
 #[tokio::test]

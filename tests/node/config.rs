@@ -321,6 +321,8 @@ fn values_that_contradict_each_other_are_refused() {
         (vec![("log.segment_bytes", "1048576")], "four of the largest appends"),
         (vec![("log.hung_ms", "10000")], "less than log.dead_ms"),
         (vec![("peer.listen", "127.0.0.1:7101")], "must differ"),
+        (vec![("http.probe_port", "7101")], "http.probe_port must differ"),
+        (vec![("http.probe_port", "7201")], "http.probe_port must differ"),
         (vec![("peer.listen", "0.0.0.0:7201")], "peer.advertise must be set"),
         (vec![("peer.listen", "[::]:7201")], "peer.advertise must be set"),
         (vec![("http.listen", "0.0.0.0:7101")], "http.advertise must be set"),

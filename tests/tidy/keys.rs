@@ -6,8 +6,9 @@ use super::project::{read, sources};
 use super::{Source, assert_none};
 
 /// Keys that are read through a method of their section: (key, method).
-const KEY_METHODS: [(&str, &str); 3] = [
+const KEY_METHODS: [(&str, &str); 4] = [
     ("advertise", "advertised"),
+    ("probe_port", "probe_listen"),
     ("threads", "thread_count"),
     ("finish_lane_percent", "finish_lane"),
 ];

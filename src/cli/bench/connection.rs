@@ -49,10 +49,9 @@ pub(super) struct LoadTls {
 }
 
 impl LoadTls {
-    /// Returns settings whose handshake differs from the load's, as another program's would.
-    pub(super) fn of_another_program(self, name: &str) -> LoadTls {
+    /// Returns settings that make a full handshake each time, as a kubelet does.
+    pub(super) fn without_resumption(self) -> LoadTls {
         let mut config = rustls::ClientConfig::clone(&self.config);
-        config.alpn_protocols = vec![name.into(), b"http/1.1".into()];
         config.resumption = rustls::client::Resumption::disabled();
         LoadTls { config: Arc::new(config), ..self }
     }

@@ -29,6 +29,7 @@ mod turns;
 mod verdict;
 mod waiting;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -154,7 +155,7 @@ pub(super) struct Bench {
         value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     items: u64,
     /// Place through the Rust client, which batches concurrent calls. `--connections` is then the
-    /// number of callers, who share one client on each thread.
+    /// number of callers, who share one client on each thread, or the `--clients` of `overload`.
     #[arg(long)]
     client_batching: bool,
     /// As --client-batching, but the client sends each call in a request of its own.
@@ -213,6 +214,14 @@ pub(super) struct Bench {
     #[arg(long, value_name = "LOOPS", requires = "cluster",
         value_parser = clap::value_parser!(u16).range(..=256))]
     starve: Option<u16>,
+    /// In `overload` with the Rust client, the number of clients that the callers share.
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    clients: u16,
+    /// In `overload`, send the buyers through a balancer that takes plain HTTP at this address. A
+    /// local cluster of three listens on 127.0.0.1:7101 to 7103, and needs the balancer's `Host` in
+    /// `--set http.hosts=NAME`.
+    #[arg(long, value_name = "IP:PORT")]
+    via: Option<SocketAddr>,
     /// Run the local cluster's nodes with this `holdfast` binary, such as another release's.
     #[arg(long, value_name = "FILE", requires = "cluster")]
     node_binary: Option<PathBuf>,
@@ -313,14 +322,14 @@ impl Bench {
         let mode = self.mode;
         let is_remote = self.cluster.is_none();
         let takes_client =
-            matches!(mode, Workload::Unary | SoldOut | Tail | Carts | Workload::Shop);
+            matches!(mode, Workload::Unary | SoldOut | Tail | Carts | Workload::Shop | Overload);
         let rule = if self.items > 1
             && matches!(mode, Tail | Empty | Rolling | Resize | Rush | Overload)
         {
             "this measurement uses one item: omit --items"
         } else if self.uses_client() && !takes_client {
-            "--client-batching works with `unary`, `sold-out`, `tail`, `carts` and `shop`, as does \
-             --client-unbatched"
+            "--client-batching works with `unary`, `sold-out`, `tail`, `carts`, `shop` and \
+             `overload`, as does --client-unbatched"
         } else if self.dashboards > 0
             && matches!(mode, Empty | Rolling | Overload | Workload::Waiting)
         {
@@ -337,8 +346,8 @@ impl Bench {
             "`overload` takes neither --against nor --compare-empty"
         } else if mode == Overload && self.kill_leader && self.cluster < Some(3) {
             "--kill-leader needs at least --cluster 3"
-        } else if mode != Overload && self.starve.is_some() {
-            "--starve works with `overload`"
+        } else if mode != Overload && (self.starve.is_some() || self.via.is_some()) {
+            "--starve and --via work with `overload`"
         } else if mode == Tail && self.total > TAIL_UNITS_MAX {
             &format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}")
         } else {

@@ -64,6 +64,8 @@ impl<'a> Testbed<'a> {
                 http_port: None,
                 set,
                 binary: bench.node_binary.clone(),
+                // Another build may not know that setting.
+                has_probe_ports: bench.mode == Workload::Overload && bench.node_binary.is_none(),
             };
             local = Some(LocalCluster::start(spec, HTTP_PORT_FIRST, global).await?);
         }

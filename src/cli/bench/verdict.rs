@@ -163,7 +163,7 @@ impl BenchVerdict {
 }
 
 /// Returns whether a key created a hold. Waits while the key is in flight.
-pub(super) async fn made_a_hold(
+async fn made_a_hold(
     client: &Client,
     requests: &RequestWriter,
     number: u64,

@@ -134,6 +134,7 @@ impl Demo {
             http_port: self.http_port,
             set: if self.crowd { crowd::node_settings() } else { Vec::new() },
             binary: None,
+            has_probe_ports: false,
         };
         let mut cluster = LocalCluster::start(wanted, HTTP_PORT_FIRST, global).await?;
         console.message(&format!(

@@ -56,6 +56,7 @@ pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError>
             http_port: demo.http_port.map(|port| port + offset),
             set: Vec::new(),
             binary: None,
+            has_probe_ports: false,
         };
         let cluster = LocalCluster::start(wanted, HTTP_PORT_FIRST + offset, global).await?;
         console.message(&format!("cluster {name} at {}", cluster.urls().join("  ")));

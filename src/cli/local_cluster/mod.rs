@@ -58,6 +58,8 @@ pub(super) struct LocalSpec {
     pub(super) set: Vec<(String, String)>,
     /// The nodes' binary. `None` uses this one.
     pub(super) binary: Option<PathBuf>,
+    /// Whether each founding node gets a port for probes.
+    pub(super) has_probe_ports: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +100,8 @@ pub(super) struct LocalCluster {
     credentials: CredentialArgs,
     set: Vec<(String, String)>,
     binary: PathBuf,
+    /// The probes' address of each founding node, if they have one.
+    probes: Vec<SocketAddr>,
     children: Vec<Option<NodeProcess>>,
     /// Dropped last, because the nodes must be gone before their directories are.
     _temporary: Option<TempDir>,
@@ -136,11 +140,22 @@ impl LocalCluster {
             }
         };
         let children = layout.nodes.iter().map(|_| None).collect();
+        let probed = layout.nodes.iter().filter(|_| wanted.has_probe_ports);
+        let probes = probed.map(|_| ports.claim(0)).collect::<Result<_, _>>()?;
         let credentials = global.credentials.clone();
         let set = wanted.set;
         let binary = wanted.binary.map_or_else(std::env::current_exe, Ok)?;
-        let mut cluster =
-            LocalCluster { layout, ports, data, credentials, set, binary, children, _temporary };
+        let mut cluster = LocalCluster {
+            layout,
+            ports,
+            data,
+            credentials,
+            set,
+            binary,
+            probes,
+            children,
+            _temporary,
+        };
         let bar = spinner("starting the nodes");
         for id in cluster.ids() {
             cluster.start_node(id)?;
@@ -168,6 +183,11 @@ impl LocalCluster {
     /// Returns the nodes' base URLs, in id order.
     pub(super) fn urls(&self) -> Vec<String> {
         self.layout.nodes.iter().map(|ports| self.credentials.url_of(ports.http)).collect()
+    }
+
+    /// Returns the addresses of the ports for probes, in id order. It is empty without them.
+    pub(super) fn probe_addresses(&self) -> &[SocketAddr] {
+        &self.probes
     }
 
     /// Returns the data directory.
@@ -220,6 +240,9 @@ impl LocalCluster {
         let threads = (cores / self.layout.nodes.len()).max(1);
         command.arg("--set").arg(format!("node.shard_threads={threads}"));
         command.arg("--set").arg(format!("node.name=n{id}"));
+        if let Some(probes) = self.probes.get(id - 1) {
+            command.arg("--set").arg(format!("http.probe_port={}", probes.port()));
+        }
         for (key, value) in &self.set {
             command.arg("--set").arg(format!("{key}={value}"));
         }
@@ -363,6 +386,7 @@ mod tests {
             http_port: None,
             set: Vec::new(),
             binary: None,
+            has_probe_ports: false,
         };
         LocalLayout::choose(&wanted, first, ports, Console::new(true)).expect("free ports")
     }

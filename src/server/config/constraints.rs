@@ -74,6 +74,11 @@ pub(super) fn contradictions(config: &NodeConfig) -> Vec<ConfigFault> {
             http.listen.to_string(),
         ),
         (
+            http.probe_listen().is_none_or(|probes| ![http.listen, peer.listen].contains(&probes)),
+            "http.probe_port must differ from the ports of http.listen and peer.listen",
+            http.probe_port.to_string(),
+        ),
+        (
             !peer.listen.ip().is_unspecified() || peer.advertise.is_some(),
             "peer.advertise must be set when peer.listen is every address, as peers cannot dial it",
             peer.listen.to_string(),

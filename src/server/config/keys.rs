@@ -142,6 +142,10 @@ keys! {
         listen: SocketAddr = loopback(7101), ValueRule::Listen;
         /// The address for clients, used in redirects and leader hints. If empty, `listen` is used.
         advertise: Option<String> = None, ValueRule::OptionalAuthority;
+        /// A second port at the address of `listen`, for `/livez`, `/readyz` and `/metrics` only.
+        /// It answers while a crowd keeps new connections from the API. It has the API's TLS and
+        /// tokens. 0 opens no such port.
+        probe_port: u16 = 0, integer(0, 65_535);
         /// The number of HTTP threads, each with its own event loop. 0 uses half of the cores, at
         /// least 1, and leaves the rest to the shards.
         threads: u16 = 0, integer(0, 256);
@@ -235,7 +239,7 @@ keys! {
     /// Each shard's request queue, and the batching of requests into log entries.
     batch: BatchSection {
         /// The largest log entry. Commands that do not fit wait for the next one. More than
-        /// 500 KiB count as 500 KiB.
+        /// 500 KiB count as 500 KiB. A slow node makes smaller entries by itself.
         entry_bytes_max: u64 = 256 * KIB, integer(4 * KIB, 4 * MIB);
         /// The most log entries proposed but not yet applied. Two keep both disk and network busy.
         entries_in_flight: usize = 2, integer(1, 16);

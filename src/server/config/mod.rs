@@ -184,6 +184,11 @@ impl HttpSection {
         (cores / 2).max(1)
     }
 
+    /// Returns the address of the probes' port, if there is one.
+    pub(crate) fn probe_listen(&self) -> Option<std::net::SocketAddr> {
+        (self.probe_port != 0).then(|| (self.listen.ip(), self.probe_port).into())
+    }
+
     /// Returns the address for clients: `advertise`, or else the listening address.
     pub(crate) fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())

@@ -69,6 +69,7 @@ pub(crate) use server::dispatch::Dispatcher;
 pub use server::listen::{bind, listen};
 pub use server::serve;
 pub(crate) use server::serve_with;
+pub(crate) use state::probe_router;
 pub use state::{HttpState, empty_handler_router, router};
 
 use std::time::Duration;

@@ -66,6 +66,22 @@ impl std::fmt::Debug for HttpState {
     }
 }
 
+/// Returns the router of `http.probe_port`.
+pub(crate) fn probe_router(state: &Arc<HttpState>) -> Router {
+    let mut router = Router::new();
+    for route in [Route::Livez, Route::Readyz, Route::Metrics] {
+        let state = state.clone();
+        let handler = on(route.filter(), move |request: Request| state.handle(route, request));
+        router = router.route(route.path(), handler);
+    }
+    router.fallback(|request: Request| {
+        let detail = "This port serves only /livez, /readyz and /metrics. The API is on the port \
+                      of `http.listen`.";
+        let failure = HttpError::new(ProblemKind::NotFound, detail).with_reason("unknown-path");
+        std::future::ready(failure.into_response(request.uri()))
+    })
+}
+
 /// Returns the router for every [`Route`]. Other requests get a 404 or 405 problem.
 ///
 /// Clone the router for each HTTP thread; the counters are shared.

@@ -148,10 +148,6 @@ impl Router {
         handle.meter.forwarded(count);
         let statements: Vec<_> =
             statements.into_iter().map(|one| (one.statement, one.consistency)).collect();
-        let _place = match self.enter_window(leader.node, shard, &statements, deadline).await {
-            Ok(place) => place,
-            Err(outcome) => return self.fail_all(shard, outcome, count),
-        };
         let schema = handle.replica.schema.version();
         let mut replies = Vec::new();
         let mut frame_count = count;

@@ -13,7 +13,6 @@ mod member;
 mod replies;
 mod router;
 mod target;
-mod window;
 
 pub(crate) use bucket_rpc::{
     BUCKET_RPC_FRAME, BucketRequest, BucketResponse, Pull, StockFinding, WaitingUnits,

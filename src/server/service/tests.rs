@@ -192,41 +192,6 @@ fn a_request_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
 }
 
 #[test]
-fn confirm_and_repeat_pass_a_link_whose_places_for_new_placements_are_taken() {
-    run(async {
-        let cluster = Cluster::open(5).await;
-        let leader = cluster.leader().await;
-        let follower = (leader + 1) % 3;
-        let hold = held(cluster.serve(follower, place("paid"), LONG).await);
-        cluster.three.agreed().await;
-        let router = &cluster.services[follower].router;
-        let node = cluster.three.seats[leader].node;
-        let new = [(place("new"), Consistency::Leader)];
-        let mut taken = Vec::new();
-        while let Ok(place) = router.enter_window(node, ShardId(0), &new, runtime::now()).await {
-            taken.push(place.expect("a new placement needs a place"));
-        }
-        assert!(taken.len() < router.network().limits().in_flight_max);
-
-        let shed = cluster.serve(follower, place("new"), Duration::from_millis(20)).await;
-        assert_eq!(shed.outcome, Outcome::Overloaded);
-        assert_eq!(held(cluster.serve(follower, place("paid"), LONG).await), hold);
-        let confirm = Command::Confirm(Confirm {
-            hold,
-            tenant: item(1).tenant,
-            key: "confirm".to_owned(),
-            quantity: None,
-            reacquire: false,
-            reference: None,
-            units: None,
-        });
-        assert_eq!(held(cluster.serve(follower, confirm.into(), LONG).await), hold);
-        taken.pop();
-        held(cluster.serve(follower, place("new"), LONG).await);
-    });
-}
-
-#[test]
 fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
     run(async {
         let cluster = Cluster::open(5).await;

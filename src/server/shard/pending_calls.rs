@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{NodeId, PauseReason, ShardId};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::call::{
     Addressed, CallBatch, CallTrace, GateLane, Inbox, QueuedStatement, ReplyAddress, ShardCall,
@@ -93,8 +93,6 @@ pub(crate) struct PendingCalls {
     watchdog: Arc<Notify>,
     /// This thread's connections to other nodes: for forwarding, and for a shard's history.
     pub(crate) links: Mutex<BTreeMap<(NodeId, Option<ShardId>), Link>>,
-    /// The places for new placements on each forwarding connection.
-    pub(crate) windows: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
 }
 
 impl PendingCalls {
@@ -108,7 +106,6 @@ impl PendingCalls {
             senders,
             watchdog: Arc::default(),
             links: Mutex::default(),
-            windows: Mutex::default(),
         });
         let receive = Self::receive(Arc::downgrade(&calls), answers);
         runtime::spawn(runtime::vital::task("the reply task", receive));

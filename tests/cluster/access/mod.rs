@@ -2,6 +2,7 @@
 
 mod limits;
 mod open;
+mod probes;
 mod rights;
 
 use serde_json::{Value, json};

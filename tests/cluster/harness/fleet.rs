@@ -158,6 +158,13 @@ impl Fleet {
         self.places[id - 1].set.push((key.to_owned(), value.to_string()));
     }
 
+    /// Gives a node a port for probes from its next start, and returns its address.
+    pub(crate) fn open_probe_port(&mut self, id: usize) -> SocketAddr {
+        let address = node_address(self.http(id).ip());
+        self.set_on(id, "http.probe_port", address.port());
+        address
+    }
+
     /// Makes a node serve HTTP on every address, from its next start.
     pub(crate) fn listen_publicly(&mut self, id: usize) {
         // Another test process may have the node's usual port on another loopback address.

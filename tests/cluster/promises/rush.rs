@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::harness::{Answer, Caller, Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Answer, Caller, Fleet, Lost, Metrics, Plan, SOON, Sent, holdfast, wait_for};
 
 /// Few callers overload a node, because each order has the most lines. With fewer, a quick machine
 /// serves nearly all within half of their deadline.
@@ -27,6 +27,15 @@ fn order(buyer: &str, lines: usize) -> Value {
 /// Returns whether a problem comes from the door. A shard's queue sheds by rules of its own.
 fn is_shed_at_door(problem: &Value) -> bool {
     problem["detail"].as_str().is_some_and(|it| it.contains("serves buyers who hold units first"))
+}
+
+/// Returns the answer, unless the node has ignored the connection. It never leaves one in doubt.
+fn unless_ignored(sent: Sent) -> Option<Answer> {
+    match sent {
+        Ok(answer) => Some(answer),
+        Err(Lost::NotSent(_)) => None,
+        Err(Lost::Unknown(why)) => panic!("a caller has no answer: {why}"),
+    }
 }
 
 /// Callers who order without a pause. Every other one opens a new connection for each order.
@@ -54,11 +63,12 @@ impl Crowd {
                     let key = format!("crowd-{number}-{attempt}");
                     let body = order(&key, LINES);
                     let answer = caller.post_within("/v1/orders", &key, &body, DEADLINE).await;
-                    let answer = answer.expect("every caller gets an answer");
+                    let Some(answer) = unless_ignored(answer) else { continue };
                     granted.fetch_add(u64::from(answer.status == 201), Relaxed);
                     if is_shed_at_door(&answer.body) {
                         assert_eq!((answer.status, answer.slug()), (503, "overloaded"));
                         assert_eq!(answer.header("retry-after"), Some("1"));
+                        assert!(!caller.is_connected(), "a shed request loses its connection");
                         shed.push(key);
                     }
                 }
@@ -80,7 +90,7 @@ async fn insist(fleet: &Fleet, path: &str, headers: &[(&str, &str)], body: &Valu
     let headers = [headers, &[("Holdfast-Deadline-Ms", &deadline_ms)]].concat();
     wait_for(path, SOON, async || {
         let answer = fleet.caller(1).send("POST", path, &headers, Some(body)).await;
-        let answer = answer.expect("an answer");
+        let answer = unless_ignored(answer).ok_or("no connection")?;
         assert!(!is_shed_at_door(&answer.body), "{path} with {body} was shed");
         if answer.status < 500 { Ok(answer) } else { Err(format!("{answer:?}")) }
     })
@@ -108,7 +118,7 @@ async fn expect_repeat_to_go_first(fleet: &Fleet) {
         let known = order("unpaid", 1);
         let repeat = insist(fleet, "/v1/orders", &[("Idempotency-Key", "unpaid")], &known);
         let (new, _) = tokio::join!(new, repeat);
-        shed += usize::from(is_shed_at_door(&new.expect("an answer").body));
+        shed += usize::from(unless_ignored(new).is_some_and(|it| is_shed_at_door(&it.body)));
         if shed >= 3 { Ok(()) } else { Err(format!("{shed} were shed")) }
     })
     .await;
@@ -135,22 +145,11 @@ async fn expect_batch_to_be_divided(fleet: &Fleet) {
     .await;
 }
 
-/// Returns open connections whose first order has waited at the door, and was then refused before
-/// its handler. Each once kept its place among the orders in progress, until sales stopped.
-async fn refused_after_waiting(fleet: &Fleet) -> Vec<Caller> {
-    let refused = async || {
-        let mut caller = fleet.caller(1);
-        let headers = [("Idempotency-Key", "foreign"), ("Sec-Fetch-Site", "cross-site")];
-        let answer = caller.send("POST", "/v1/orders", &headers, Some(&order("x", 1))).await;
-        let status = answer.expect("an answer").status;
-        if status == 403 && caller.is_connected() { Ok(caller) } else { Err(status.to_string()) }
-    };
-    join_all((0..8).map(|_| wait_for("the refusal of another site", SOON, refused))).await
-}
-
 #[tokio::test]
 async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
-    let fleet = Fleet::start(Plan::new(1, 1).shop().calm().set("http.threads", 1)).await;
+    let mut fleet = Fleet::prepare(Plan::new(1, 1).shop().calm().set("http.threads", 1));
+    let probes = fleet.open_probe_port(1);
+    fleet.unite().await;
     for at in 0..LINES {
         fleet.put_units(&format!("i{at}"), 1_000_000).await;
     }
@@ -162,19 +161,22 @@ async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
 
     let crowd = Crowd::gather(&fleet);
     wait_for("the node sheds", SOON, async || {
-        let shed = fleet.metrics(1).await.sum("holdfast_http_shed_total", &[]);
+        let scrape = Caller::new(probes).get("/metrics").await.expect("an answer");
+        let shed = Metrics(scrape.text).sum("holdfast_http_shed_total", &[]);
         if shed >= CALLERS as f64 { Ok(()) } else { Err(format!("{shed} were shed")) }
     })
     .await;
     let granted_before = crowd.granted.load(Relaxed);
     join_all(holders.iter().map(|key| pay(&fleet, key))).await;
     tokio::join!(expect_repeat_to_go_first(&fleet), expect_batch_to_be_divided(&fleet));
-    let refused = refused_after_waiting(&fleet).await;
-    assert_eq!(fleet.caller(1).get("/readyz").await.expect("an answer").status, 200);
-    let url = fleet.url(1);
-    let status = tokio::task::spawn_blocking(move || holdfast(&["status", "--url", &url]));
-    let status = status.await.expect("the command ends");
-    assert!(status.stdout.contains("node 1 is overloaded"), "{}", status.output());
+    assert_eq!(Caller::new(probes).get("/readyz").await.expect("an answer").status, 200);
+    wait_for("`status` names the overload", SOON, async || {
+        let url = fleet.url(1);
+        let status = tokio::task::spawn_blocking(move || holdfast(&["status", "--url", &url]));
+        let status = status.await.expect("the command ends");
+        if status.stdout.contains("node 1 is overloaded") { Ok(()) } else { Err(status.output()) }
+    })
+    .await;
     wait_for("the crowd goes on buying", SOON, async || {
         let granted = crowd.granted.load(Relaxed) - granted_before;
         if granted >= 20 { Ok(()) } else { Err(format!("{granted} orders")) }
@@ -184,12 +186,6 @@ async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
     let shed = crowd.leave().await;
     fleet.wait_logged(1, "the overload has ended", 1).await;
     assert!(fleet.stderr_of(1).contains("the node is overloaded"));
-    // With its old place, the connection would date this order back beyond its deadline.
-    for (at, mut caller) in refused.into_iter().enumerate() {
-        let key = format!("after-{at}");
-        let answer = caller.post_within("/v1/orders", &key, &order(&key, 1), 2 * DEADLINE).await;
-        assert_eq!(answer.expect("an answer").status, 201);
-    }
     assert!(!shed.is_empty());
     for key in shed.iter().step_by(shed.len().div_ceil(50)) {
         // The order would be a replay if the shed try had taken anything.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use holdfast_client::Client;
 use holdfast_server::runtime::{Instant, now, sleep_until, timeout, timeout_at};
 
 use crate::bench::connection::{HttpConnection, LoadTls};
@@ -32,6 +33,8 @@ pub(super) struct CallerSetup {
     pub(super) nodes: Vec<SocketAddr>,
     pub(super) tls: Option<LoadTls>,
     pub(super) requests: RequestWriter,
+    /// The clients that the callers share. Without any, each has connections of its own.
+    pub(super) clients: Vec<Client>,
     /// The most connections that this process can open. Near it, a caller keeps only one.
     pub(super) connections_max: usize,
     pub(super) connections: AtomicUsize,
@@ -79,6 +82,7 @@ impl Drop for CountedConnection {
 /// A client with one call at a time.
 pub(super) struct Caller {
     pub(super) shop: Arc<CallerSetup>,
+    pub(super) client: Option<Client>,
     /// The node of the next attempt. Each failure moves it on.
     node: usize,
     /// The idle connection to each node.
@@ -89,7 +93,8 @@ impl Caller {
     /// Creates caller `number`. The callers begin at the nodes in turn.
     pub(super) fn new(shop: &Arc<CallerSetup>, number: usize) -> Caller {
         let idle = shop.nodes.iter().map(|_| None).collect();
-        Caller { shop: Arc::clone(shop), node: number % shop.nodes.len(), idle }
+        let client = number.checked_rem(shop.clients.len()).map(|at| shop.clients[at].clone());
+        Caller { shop: Arc::clone(shop), client, node: number % shop.nodes.len(), idle }
     }
 
     /// Repeats a request until it has a final answer, or `time` has passed.

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use holdfast_client::{CallError, Client, ConfirmOptions};
 use holdfast_server::runtime::{Instant, now, sleep};
 
 use super::caller::{CALL_TIME, Caller, FinalAnswer};
+use crate::bench::request::RequestWriter;
 
 /// The part of a call's time that a placement leaves for its void.
 const VOID_TIME: Duration = Duration::from_secs(1);
@@ -57,6 +59,9 @@ impl Checkout {
 
 /// Runs checkout `number`. The buyer needs `payment` between the order and its confirm.
 pub(super) async fn check_out(caller: &mut Caller, number: u64, payment: Duration) -> Checkout {
+    if let Some(client) = &caller.client {
+        return Box::pin(check_out_through(client, &caller.shop.requests, number, payment)).await;
+    }
     let began = now();
     let mut request = Vec::new();
     caller.shop.requests.place(number, &mut request);
@@ -86,6 +91,37 @@ pub(super) async fn check_out(caller: &mut Caller, number: u64, payment: Duratio
         }
     };
     Checkout { number, began, placed, ended: now(), outcome, shed: placement.shed, was_unheard }
+}
+
+/// As [`check_out`], with today's Rust client. That retries and voids by itself.
+async fn check_out_through(
+    client: &Client,
+    requests: &RequestWriter,
+    number: u64,
+    payment: Duration,
+) -> Checkout {
+    let began = now();
+    let key = requests.key(number);
+    let placement = client.reserve(&requests.purchase(number), &key, client.deadline()).await;
+    let placed = now();
+    let outcome = match placement {
+        Ok(order) => {
+            if !payment.is_zero() {
+                sleep(payment).await;
+            }
+            let paid = now();
+            let options = ConfirmOptions::default();
+            match client.confirm(&order.id, &options, &key, client.deadline()).await {
+                Ok(_) => CheckoutOutcome::Sold { order: order.id, confirm_took: now() - paid },
+                Err(CallError::Refused(problem)) => CheckoutOutcome::Failed(problem.status),
+                Err(_) => CheckoutOutcome::Unconfirmed,
+            }
+        }
+        Err(CallError::Refused(_)) => CheckoutOutcome::Refused,
+        Err(CallError::Unknown { .. }) => CheckoutOutcome::Unknown,
+        Err(CallError::Unavailable(_) | CallError::Invalid(_)) => CheckoutOutcome::GaveUp,
+    };
+    Checkout { number, began, placed, ended: now(), outcome, shed: 0, was_unheard: false }
 }
 
 async fn confirm(

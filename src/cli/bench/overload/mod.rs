@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use holdfast_client::Client;
 use holdfast_server::node::raise_descriptor_limit;
 use holdfast_server::runtime::{Instant, now, sleep_until, timeout_at};
 use serde_json::json;
@@ -29,7 +30,6 @@ use super::readout::Readout;
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::{IDS_MAX, LoadTally};
 use super::testbed::Testbed;
-use super::verdict::made_a_hold;
 use super::{Bench, items};
 use crate::output::format::{duration, grouped};
 use crate::output::progress::spinner;
@@ -57,7 +57,11 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let callers_max = (bench.connections as usize).min(descriptors);
     let requests = testbed.plan().requests.forwarded();
     // Beyond this number of connections, a caller closes its others before it opens one.
-    let crowd = CallerPool::new(shop(&testbed, &requests, descriptors - callers_max)?, callers_max);
+    let mut shop = shop(&testbed, &requests, descriptors - callers_max)?;
+    if bench.uses_client() {
+        shop.clients = clients(&testbed)?;
+    }
+    let crowd = CallerPool::new(shop, callers_max);
     let quiet = quiet_crowd(&testbed).await?;
 
     // A starved node of an older release does not survive even these handshakes.
@@ -102,13 +106,29 @@ fn shop(
     requests: &RequestWriter,
     connections_max: usize,
 ) -> Result<CallerSetup, CliError> {
+    let via = testbed.bench.via;
     Ok(CallerSetup {
-        nodes: testbed.addresses()?,
-        tls: testbed.plan().tls,
+        nodes: via.map_or_else(|| testbed.addresses(), |balancer| Ok(vec![balancer]))?,
+        tls: testbed.plan().tls.filter(|_| via.is_none()),
         requests: requests.clone(),
+        clients: Vec::new(),
         connections_max,
         connections: 0.into(),
     })
+}
+
+/// Returns the crowd's clients, which begin at the nodes in turn.
+fn clients(testbed: &Testbed<'_>) -> Result<Vec<Client>, CliError> {
+    let bench = testbed.bench;
+    let mut urls =
+        bench.via.map_or_else(|| testbed.urls.clone(), |it| vec![format!("http://{it}")]);
+    let new = |_| {
+        urls.rotate_left(1);
+        let config = testbed.global.client_config(&urls);
+        let client = Client::with_credentials(config, testbed.seller.clone())?;
+        Ok(client.with_batching(bench.client_batching))
+    };
+    (0..bench.clients).map(new).collect()
 }
 
 /// Creates the item of the second tenant. A `sell` token has only one tenant.
@@ -121,8 +141,7 @@ async fn quiet_crowd(testbed: &Testbed<'_>) -> Result<Option<CallerPool>, CliErr
     let client = global.client_for(&testbed.urls)?;
     create_trial_item(&client, &testbed.item, json!({"total": 1_000_000_000}), TTL_MS).await?;
     let plan = LoadPlan::new(testbed.bench, &testbed.item, Some(QUIET_TENANT));
-    let mut shop = shop(testbed, &plan.requests.forwarded(), usize::MAX)?;
-    shop.tls = shop.tls.map(|tls| tls.of_another_program(QUIET_TENANT));
+    let shop = shop(testbed, &plan.requests.forwarded(), usize::MAX)?;
     Ok(Some(CallerPool::new(shop, QUIET_CALLERS)))
 }
 
@@ -153,7 +172,10 @@ async fn rush(
     capacity: f64,
 ) -> Result<RushRecord, CliError> {
     let bench = testbed.bench;
-    let nodes = testbed.addresses()?;
+    let mut nodes = testbed.addresses()?;
+    if let Some(local) = testbed.local.as_ref().filter(|it| !it.probe_addresses().is_empty()) {
+        nodes = local.probe_addresses().to_vec();
+    }
     let begin = now();
     let count = bench.loads.len() as u32;
     let end = begin + bench.duration * (count + 1);
@@ -182,7 +204,9 @@ async fn rush(
     let _spinner = spinner("waiting for the last buyers");
     let checkouts = crowd.finish().await;
     let quiet = OptionFuture::from(quiet.map(CallerPool::finish)).await.unwrap_or_default();
-    Ok(RushRecord { capacity, phases, checkouts, abandoned: BTreeSet::new(), quiet, probes })
+    let shows_attempts = !bench.uses_client();
+    let abandoned = BTreeSet::new();
+    Ok(RushRecord { capacity, phases, checkouts, shows_attempts, abandoned, quiet, probes })
 }
 
 /// Kills the node that leads the shop, and returns its id.
@@ -197,7 +221,8 @@ async fn kill_leader(testbed: &mut Testbed<'_>, at: Instant) -> Result<usize, Cl
     Ok(leader)
 }
 
-/// Returns the numbers of the buyers who have a hold and never learned of it.
+/// Returns the numbers of the buyers who have a hold and never learned of it. It voids their keys,
+/// because an attempt may still wait in a backlog or a balancer.
 async fn find_abandoned(
     testbed: &Testbed<'_>,
     requests: &RequestWriter,
@@ -207,7 +232,10 @@ async fn find_abandoned(
     let numbers = Vec::from_iter(unknown.map(|it| it.number));
     let look_up = async |at: u64| {
         let number = numbers[at as usize];
-        Ok(made_a_hold(&testbed.client, requests, number).await?.then_some(number))
+        let client = &testbed.client;
+        let purchase = requests.purchase(number);
+        let order = client.void_key(&purchase, &requests.key(number), client.deadline()).await?;
+        Ok(order.map(|_| number))
     };
     let found = items::for_each(numbers.len() as u64, "looking for abandoned holds", look_up);
     Ok(found.await?.into_iter().flatten().collect())

@@ -30,7 +30,7 @@ pub(super) async fn probe_all(
     tls: Option<LoadTls>,
     end: Instant,
 ) -> Vec<Probe> {
-    let tls = tls.map(|tls| tls.of_another_program("probe"));
+    let tls = tls.map(LoadTls::without_resumption);
     join_all(nodes.iter().map(|node| probe_node(*node, tls.as_ref(), end))).await.concat()
 }
 

@@ -46,6 +46,8 @@ pub(super) struct RushRecord {
     pub(super) capacity: f64,
     pub(super) phases: Vec<Phase>,
     pub(super) checkouts: Vec<Checkout>,
+    /// False with the Rust client, which does not report its single attempts.
+    pub(super) shows_attempts: bool,
     /// The numbers of the buyers who never learned of their hold.
     pub(super) abandoned: BTreeSet<u64>,
     /// The checkouts of the tenant with few calls.
@@ -131,11 +133,11 @@ impl RushRecord {
                 "sold_per_s": phase.per_second(figures.sold).round(),
                 "refused_per_s": phase.per_second(figures.refused).round(),
                 "served_share_of_capacity": (served / self.capacity * 100.0).round() / 100.0,
-                "shed": figures.shed,
+                "shed": self.shows_attempts.then_some(figures.shed),
                 "gave_up": figures.gave_up,
                 "paid": figures.paid,
                 "paid_unconfirmed": figures.unconfirmed,
-                "holds_unheard": figures.unheard,
+                "holds_unheard": self.shows_attempts.then_some(figures.unheard),
                 "holds_abandoned": figures.abandoned,
                 "placement_ms": figures.placements.to_json(),
                 "confirm_ms": figures.confirms.to_json(),
@@ -169,14 +171,16 @@ impl RushRecord {
             let bar = format::bar((share.min(1.0) * 100.0) as u64, 100, BAR_WIDTH);
             format!("{bar} {share:.2}")
         });
-        row("attempts shed", &|_, it| grouped(it.shed as f64));
         row("buyers who gave up", &|_, it| grouped(it.gave_up as f64));
         row("placement p50 / p99", &|_, it| usual_and_slow(&it.placements));
         row("confirm p50 / p99", &|_, it| usual_and_slow(&it.confirms));
         row("quiet tenant p50 / p99", &|_, it| usual_and_slow(&it.quiet));
         row("paid, and unconfirmed", &|_, it| format!("{} of {}", it.unconfirmed, it.paid));
-        row("holds whose caller had left", &|_, it| grouped(it.unheard as f64));
-        row("of those, abandoned", &|_, it| grouped(it.abandoned as f64));
+        if self.shows_attempts {
+            row("attempts shed", &|_, it| grouped(it.shed as f64));
+            row("holds whose caller had left", &|_, it| grouped(it.unheard as f64));
+        }
+        row("abandoned holds", &|_, it| grouped(it.abandoned as f64));
         row("failed probes", &|_, it| format!("{} of {}", it.probes_failed, it.probes));
         table
     }
@@ -233,6 +237,7 @@ mod tests {
             capacity: 20.0,
             phases: vec![Phase { load: 0.5, begin, end, arrivals: Arrivals::default() }],
             checkouts: (0..50).map(checkout).collect(),
+            shows_attempts: true,
             abandoned: BTreeSet::from([0]),
             quiet: Vec::new(),
             probes: Vec::new(),

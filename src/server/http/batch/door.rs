@@ -50,7 +50,7 @@ pub(super) async fn pass(
     if is_new.contains(&false) {
         return Ok((without(batch, &is_new, &waiter), None));
     }
-    Err(waiter.turn_away(is_new.len() as u64))
+    Err(waiter.turn_away(is_new.len() as u64).closing())
 }
 
 /// Returns for each operation whether it is the placement of a buyer who holds nothing yet.

@@ -37,7 +37,6 @@ struct Overload {
 /// The figures at one moment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct DoorReport {
-    pub(crate) threads: usize,
     /// The longest delay among the threads.
     pub(crate) delay: Duration,
     /// The requests, and operations of batches, that were shed since the start.
@@ -68,10 +67,8 @@ impl DoorFigures {
 
     pub(crate) fn report(&self) -> DoorReport {
         let overload = *self.overload.lock();
-        let threads = self.threads.lock();
-        let delay_ms = threads.iter().map(|it| it.delay_ms.load(Relaxed)).max();
+        let delay_ms = self.threads.lock().iter().map(|it| it.delay_ms.load(Relaxed)).max();
         DoorReport {
-            threads: threads.len(),
             delay: Duration::from_millis(delay_ms.unwrap_or(0)),
             shed: self.shed.load(Relaxed),
             overloads: self.overloads.load(Relaxed),

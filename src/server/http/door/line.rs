@@ -6,10 +6,10 @@ use std::ops::Bound;
 
 /// A group of waiters, such as the placements of one tenant.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Class(u64);
+pub(super) struct Class(u64);
 
 impl Class {
-    pub(crate) fn of(traits: impl Hash) -> Class {
+    pub(super) fn of(traits: impl Hash) -> Class {
         let mut hasher = DefaultHasher::new();
         traits.hash(&mut hasher);
         Class(hasher.finish())
@@ -48,20 +48,11 @@ impl<T> FairLine<T> {
 
     /// Takes the oldest waiter of the next class.
     pub(super) fn pop_oldest(&mut self) -> Option<T> {
-        self.pop(VecDeque::pop_front)
-    }
-
-    /// Takes the newest waiter of the next class.
-    pub(super) fn pop_newest(&mut self) -> Option<T> {
-        self.pop(VecDeque::pop_back)
-    }
-
-    fn pop(&mut self, take: fn(&mut VecDeque<T>) -> Option<T>) -> Option<T> {
         let mut later = self.queues.range((Bound::Excluded(self.served_last), Bound::Unbounded));
         let (&class, _) = later.next().or_else(|| self.queues.first_key_value())?;
         self.served_last = class;
         let queue = self.queues.get_mut(&class)?;
-        let waiter = take(queue);
+        let waiter = queue.pop_front();
         if queue.is_empty() {
             self.queues.remove(&class);
         }
@@ -97,9 +88,6 @@ mod tests {
         let order = Vec::from_iter(std::iter::from_fn(|| first.pop_oldest()));
         assert_eq!(order, ["a1", "b1", "a2", "b2", "a3", "a4"]);
         assert!(first.is_empty());
-        let mut second = line();
-        let order = Vec::from_iter(std::iter::from_fn(|| second.pop_newest()));
-        assert_eq!(order, ["a4", "b2", "a3", "b1", "a2", "a1"]);
     }
 
     #[test]

@@ -3,24 +3,23 @@
 //! A thread runs its tasks in the order in which they become ready, so a confirm would wait behind
 //! every placement of a crowd. The door keeps that queue short. A *turn* is one poll of the
 //! sockets, with all tasks that were ready then. While turns are short, everything passes. Once a
-//! turn is long, new placements, costly reads and TLS handshakes wait in the door's own lines, and
-//! each turn starts only a few of them. All other calls skip the door, and so go first. New work
-//! also waits while the leader is too slow for the placements in progress (`window.rs`). Otherwise
-//! the thread never idles while a line has waiters, so waiting lowers no rate.
+//! turn is long, new placements and reads wait in the door's own line, and each turn starts only a
+//! few of them. All other calls skip the door, and so go first. New work also waits while the
+//! leader is too slow for the placements in progress (`window.rs`). Otherwise the thread never
+//! idles while a line has waiters, so waiting lowers no rate.
 //!
 //! A thread is *overloaded* if its delay stays above a target (`overload.rs`). Only then is a
 //! request shed, and only if it has waited for half of its deadline: a later grant could reach a
-//! caller who has left. The 503 leaves at three quarters of the deadline. A waiting request costs
-//! no processor time, whereas a released client repeats a 503 after half a second.
+//! caller who has left. The 503 leaves at three quarters of the deadline, and closes the
+//! connection. The retry must then pass the kernel's backlog, where waiting costs nothing.
 //!
 //! Shedding is safe, because a request passes the door before its handler sends anything to a
 //! shard. The 503 says that this try took nothing, and it is no refusal of the key.
 
-mod bare;
-mod entrance;
 pub(super) mod figures;
 mod line;
 mod overload;
+pub(super) mod scans;
 #[cfg(test)]
 mod tests;
 pub(super) mod triage;
@@ -31,15 +30,12 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
-pub(super) use self::bare::BarePlacement;
-pub(super) use self::entrance::Entrance;
 use self::figures::{DoorFigures, ThreadFigures};
-pub(super) use self::line::Class;
-use self::line::FairLine;
+use self::line::{Class, FairLine};
 use self::overload::OverloadState;
-use self::triage::WorkKind;
+use self::triage::{Work, WorkKind};
 use self::window::{Started, Window};
 use super::server::poll_sockets;
 use crate::runtime::{self, Instant, time_between};
@@ -54,33 +50,28 @@ const COST_PER_TURN: i64 = 16 * REQUEST_COST as i64;
 /// The cost of a placement that is refused. It needs no log entry and no confirm, and its true
 /// answer ends its retries. So a turn starts four times as many of a sold-out item.
 const REFUSAL_COST: u32 = 1;
-/// While requests are left in line, only one turn in this many starts a handshake. It costs about
-/// as much as six sales, so handshakes then get a sixth of the thread.
-const TURNS_PER_HANDSHAKE: u32 = 2;
-/// The handshakes that a turn starts if no request is left. With fewer, the connections that are
-/// turned away would take most of the thread after a failover.
-const HANDSHAKES_PER_TURN: u32 = 4;
-/// The requests in a turn that are shed and keep their connection. The others lose it, so that
-/// their retries come through the backlog, whose pace the thread sets.
-const KEPT_PER_TURN: u32 = 16;
 /// The longest wait after which an overloaded thread starts a request, whatever its deadline.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// The interval at which an idle thread measures its waiters, or checks that an overload has ended.
 const IDLE_CHECK: Duration = Duration::from_millis(50);
 
+tokio::task_local! {
+    /// The door of the connection that this task serves.
+    static DOOR: Arc<Door>;
+}
+
 /// A request that wants to start.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DoorTicket {
     class: Class,
-    kind: WorkKind,
-    cost: u32,
+    work: Work,
     arrived: Instant,
     deadline: Instant,
 }
 
 impl DoorTicket {
-    fn single(kind: WorkKind, tenant: &str, arrived: Instant, deadline: Instant) -> DoorTicket {
-        DoorTicket { class: Class::of((tenant, kind)), kind, cost: REQUEST_COST, arrived, deadline }
+    fn new(work: Work, tenant: &str, arrived: Instant, deadline: Instant) -> DoorTicket {
+        DoorTicket { class: Class::of((tenant, work.kind)), work, arrived, deadline }
     }
 
     /// Returns the longest wait after which an overloaded thread starts the request.
@@ -107,9 +98,10 @@ impl Pass {
 
 impl Drop for Pass {
     fn drop(&mut self) {
-        let Some(started) = self.started else { return };
         let mut state = self.door.state.lock();
-        state.window.end(started, self.status, runtime::now());
+        if let Some(started) = self.started {
+            state.window.end(started, self.status, runtime::now());
+        }
         if self.waited_since.is_some() && self.status == Some(StatusCode::CONFLICT) {
             state.refund += i64::from(REQUEST_COST - REFUSAL_COST);
         }
@@ -124,17 +116,14 @@ struct WaitingRequest {
     start: oneshot::Sender<Pass>,
 }
 
-struct WaitingHandshake {
-    since: Instant,
-    start: oneshot::Sender<()>,
-}
-
 /// One thread's door. [`Door::run`] must run on that thread.
 pub(super) struct Door {
     state: Mutex<DoorState>,
     /// Wakes [`Door::run`] at the first use in a turn.
     used: Notify,
     turn_ended: Notify,
+    /// The places of the costly reads that run.
+    scans: Arc<Semaphore>,
     figures: ThreadFigures,
 }
 
@@ -144,14 +133,12 @@ struct DoorState {
     turn_began: Option<Instant>,
     last_turn: Duration,
     requests: FairLine<WaitingRequest>,
-    handshakes: FairLine<WaitingHandshake>,
     /// The cost that may still start. A large batch makes it negative for some turns.
     allowance: i64,
     /// The cost that refusals have given back in this turn.
     refund: i64,
-    /// The shed requests of this turn that have kept their connection.
-    kept: u32,
-    turns_without_handshake: u32,
+    /// The time since which the thread has left connections in the kernel's backlog.
+    backlog_since: Option<Instant>,
     overload: OverloadState,
     window: Window,
 }
@@ -171,8 +158,22 @@ impl Door {
             state: Mutex::default(),
             used: Notify::new(),
             turn_ended: Notify::new(),
+            scans: Arc::new(Semaphore::new(scans::SCANS_MAX)),
             figures: node.add_thread(),
         }
+    }
+
+    /// Runs a connection, whose handlers then find this door.
+    pub(super) fn serve<F: Future>(
+        self: Arc<Self>,
+        connection: F,
+    ) -> impl Future<Output = F::Output> {
+        DOOR.scope(self, connection)
+    }
+
+    /// Returns the door of the running handler. A router without our server has none.
+    fn of_task() -> Option<Arc<Door>> {
+        DOOR.try_with(Arc::clone).ok()
     }
 
     /// Notes new work in this turn, and returns whether it must wait.
@@ -183,12 +184,12 @@ impl Door {
         }
         let turn = time_between(*state.turn_began.get_or_insert(now), now);
         let lag = turn.max(state.last_turn);
-        let is_clear = lag < TURN_MAX && !state.has_waiters() && state.window.has_room();
+        let is_clear = lag < TURN_MAX && state.requests.is_empty() && state.window.has_room();
         Approach { is_clear, lag }
     }
 
     /// Returns how long the oldest request of a class has waited.
-    pub(super) fn wait_of(&self, class: Class, now: Instant) -> Duration {
+    fn wait_of(&self, class: Class, now: Instant) -> Duration {
         let state = self.state.lock();
         let oldest = state.requests.oldest_of(class);
         oldest.map_or(Duration::ZERO, |oldest| time_between(oldest.ticket.arrived, now))
@@ -199,8 +200,8 @@ impl Door {
     }
 
     /// Lets a request start without a wait.
-    fn pass(self: &Arc<Self>, kind: WorkKind, now: Instant) -> Pass {
-        self.state.lock().pass(self, kind, None, now)
+    fn pass(self: &Arc<Self>, work: Work, now: Instant) -> Pass {
+        self.state.lock().pass(self, work, None, now)
     }
 
     /// Waits in line. Returns `None` if the request is shed. [`Door::approach`] must come first.
@@ -218,7 +219,7 @@ impl Door {
             // A stall of the machine or a short burst is no overload.
             Err(_) => {
                 let waited_since = Some(ticket.arrived);
-                Some(self.state.lock().pass(self, ticket.kind, waited_since, runtime::now()))
+                Some(self.state.lock().pass(self, ticket.work, waited_since, runtime::now()))
             }
         }
     }
@@ -230,16 +231,14 @@ impl Door {
         started
     }
 
-    /// Waits until a handshake may begin. The newest of a class goes first: its client is the
-    /// least likely to give up before the end.
-    pub(super) async fn wait_for_handshake(&self, class: Class) {
-        let since = runtime::now();
-        if self.approach(since).is_clear {
-            return;
-        }
-        let (start, started) = oneshot::channel();
-        self.state.lock().handshakes.push(class, WaitingHandshake { since, start });
-        started.await.ok();
+    /// Returns whether requests wait in line.
+    pub(super) fn has_line(&self) -> bool {
+        !self.state.lock().requests.is_empty()
+    }
+
+    /// Notes since when connections have been waiting in the kernel's backlog, if any have.
+    pub(super) fn note_backlog(&self, since: Option<Instant>) {
+        self.state.lock().backlog_since = since;
     }
 
     /// Waits until all tasks that are ready now have run.
@@ -247,17 +246,6 @@ impl Door {
         let ended = self.turn_ended.notified();
         self.approach(runtime::now());
         ended.await;
-    }
-
-    pub(super) fn count_shed(&self, requests: u64) {
-        self.figures.count_shed(requests);
-    }
-
-    /// Returns whether a request that is shed may keep its connection.
-    fn keeps_connection(&self) -> bool {
-        let mut state = self.state.lock();
-        state.kept = state.kept.saturating_add(1);
-        state.kept <= KEPT_PER_TURN
     }
 
     /// Ends one turn after another. It sleeps while it has nothing to start or to measure.
@@ -279,18 +267,17 @@ impl Door {
         let mut state = self.state.lock();
         let turn = state.turn_began.map_or(Duration::ZERO, |began| time_between(began, now));
         let requests = state.requests.oldest().map(|waiting| waiting.ticket.arrived);
-        let oldest = requests.chain(state.handshakes.oldest().map(|waiting| waiting.since)).min();
+        let oldest = requests.chain(state.backlog_since).min();
         let delay = oldest.map_or(Duration::ZERO, |at| time_between(at, now)).max(turn);
         state.overload = state.overload.after(delay, now);
         self.figures.note_turn(delay, state.overload.is_overloaded());
 
         let starts = state.take_starts(self, now);
-        state.start_handshakes();
         let can_start_more = state.window.has_room() && !state.requests.is_empty();
         // The next requests may have waited during a long turn.
-        let next = if can_start_more || !state.handshakes.is_empty() || turn >= TURN_MAX {
+        let next = if can_start_more || turn >= TURN_MAX {
             NextTurn::AtOnce
-        } else if state.overload == OverloadState::Calm && !state.has_waiters() {
+        } else if state.overload == OverloadState::Calm && state.requests.is_empty() {
             NextTurn::AtNextUse
         } else {
             NextTurn::Soon
@@ -316,19 +303,15 @@ enum NextTurn {
 }
 
 impl DoorState {
-    fn has_waiters(&self) -> bool {
-        !self.requests.is_empty() || !self.handshakes.is_empty()
-    }
-
     fn pass(
         &mut self,
         door: &Arc<Door>,
-        kind: WorkKind,
+        work: Work,
         waited_since: Option<Instant>,
         now: Instant,
     ) -> Pass {
         // A read may take long without any queue.
-        let started = (kind == WorkKind::Placement).then(|| self.window.start(now));
+        let started = (work.kind == WorkKind::Placement).then(|| self.window.start(work.size, now));
         Pass { door: Arc::clone(door), started, waited_since, status: None }
     }
 
@@ -339,7 +322,6 @@ impl DoorState {
         now: Instant,
     ) -> Vec<(oneshot::Sender<Pass>, Pass)> {
         self.allowance = self.allowance.min(0) + COST_PER_TURN + std::mem::take(&mut self.refund);
-        self.kept = 0;
         let is_overloaded = self.overload.is_overloaded();
         let is_passed_over = |WaitingRequest { ticket, start }: &WaitingRequest| {
             let has_waited_too_long = time_between(ticket.arrived, now) > ticket.patience();
@@ -352,30 +334,11 @@ impl DoorState {
             && let Some(waiting) = self.requests.pop_oldest()
         {
             if !is_passed_over(&waiting) {
-                let DoorTicket { kind, cost, arrived, .. } = waiting.ticket;
-                self.allowance -= i64::from(cost);
-                starts.push((waiting.start, self.pass(door, kind, Some(arrived), now)));
+                let DoorTicket { work, arrived, .. } = waiting.ticket;
+                self.allowance -= i64::from(work.size * REQUEST_COST);
+                starts.push((waiting.start, self.pass(door, work, Some(arrived), now)));
             }
         }
         starts
-    }
-
-    fn start_handshakes(&mut self) {
-        self.turns_without_handshake = self.turns_without_handshake.saturating_add(1);
-        let mut starts = if self.requests.is_empty() {
-            HANDSHAKES_PER_TURN
-        } else {
-            u32::from(self.turns_without_handshake >= TURNS_PER_HANDSHAKE)
-        };
-        while starts > 0
-            && let Some(WaitingHandshake { start, .. }) = self.handshakes.pop_newest()
-        {
-            if start.send(()).is_ok() {
-                self.turns_without_handshake = 0;
-                starts -= 1;
-            }
-        }
-        // The oldest never get their turn, and their clients leave.
-        self.handshakes.drop_oldest_while(|waiting| waiting.start.is_closed());
     }
 }

@@ -1,6 +1,5 @@
 //! Tests the door's decisions, with turns that end at given moments.
 
-use futures_util::FutureExt;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::*;
@@ -9,11 +8,22 @@ use crate::raft::fixtures::run;
 const SECOND: Duration = Duration::from_secs(1);
 /// The requests that one turn starts.
 const PER_TURN: usize = (COST_PER_TURN / REQUEST_COST as i64) as usize;
+const PLACEMENT: Work = Work { kind: WorkKind::Placement, size: 1 };
 
 impl Door {
     /// Tells the node that this thread is overloaded, or well again.
     pub(in crate::http) fn report_overload(&self, is_overloaded: bool) {
         self.figures.note_turn(SECOND, is_overloaded);
+    }
+
+    /// Puts a placement into the line.
+    pub(in crate::http) fn queue_placement(&self) -> oneshot::Receiver<Pass> {
+        self.join_line(ticket("shop", runtime::now()))
+    }
+
+    /// Ends a turn, and starts no request.
+    pub(in crate::http) fn pass_turn(&self) {
+        self.turn_ended.notify_waiters();
     }
 }
 
@@ -27,7 +37,7 @@ fn overload(door: &Door, now: Instant) {
 
 /// Returns the ticket of a placement with the default deadline.
 fn ticket(tenant: &str, arrived: Instant) -> DoorTicket {
-    DoorTicket::single(WorkKind::Placement, tenant, arrived, arrived + 2 * SECOND)
+    DoorTicket::new(PLACEMENT, tenant, arrived, arrived + 2 * SECOND)
 }
 
 fn queue(door: &Door, ticket: DoorTicket, count: usize) -> Vec<oneshot::Receiver<Pass>> {
@@ -93,7 +103,7 @@ fn wait_that_runs_out_is_shed_only_in_an_overload() {
     run(async {
         let door = door();
         let now = runtime::now();
-        let late = DoorTicket::single(WorkKind::Placement, "shop", now, now);
+        let late = DoorTicket::new(PLACEMENT, "shop", now, now);
         assert!(door.wait(late).await.is_some());
         overload(&door, now);
         assert!(door.wait(late).await.is_none());
@@ -116,7 +126,8 @@ fn refusals_let_the_next_turn_start_more_and_a_batch_fewer() {
         assert!((PER_TURN * 4 - 1..=PER_TURN * 4).contains(&started), "{started}");
 
         let door = self::door();
-        let batch = DoorTicket { cost: 3 * COST_PER_TURN as u32, ..ticket("shop", now) };
+        let work = Work { size: 3 * PER_TURN as u32, ..PLACEMENT };
+        let batch = DoorTicket { work, ..ticket("shop", now) };
         let mut batches = queue(&door, batch, 9);
         let by_turn = [(); 4].map(|()| {
             door.end_turn(now);
@@ -127,37 +138,15 @@ fn refusals_let_the_next_turn_start_more_and_a_batch_fewer() {
 }
 
 #[test]
-fn newest_handshake_of_each_class_goes_first_and_four_at_a_time() {
+fn backlog_that_stands_is_an_overload_although_no_request_waits() {
     run(async {
         let door = door();
-        let now = runtime::now();
-        let _in_line = door.join_line(ticket("shop", now));
-        let mut waiting = ["crowd", "probe", "crowd", "crowd", "crowd", "crowd"]
-            .map(|program| Box::pin(door.wait_for_handshake(Class::of(program)).fuse()));
-        let mut started = || {
-            let ends = waiting.iter_mut().map(|one| one.now_or_never().is_some());
-            Vec::from_iter((0..).zip(ends).filter_map(|(at, has_ended)| has_ended.then_some(at)))
-        };
-        assert_eq!(started(), [0; 0]);
-        door.end_turn(now);
-        assert_eq!(started(), [1, 3, 4, 5]);
-    });
-}
-
-#[test]
-fn handshakes_get_one_turn_in_two_while_requests_wait() {
-    run(async {
-        let door = door();
-        let now = runtime::now();
-        let mut crowd = queue(&door, ticket("shop", now), 1_000);
-        let mut waiting = [(); 9].map(|()| Box::pin(door.wait_for_handshake(Class::of(0)).fuse()));
-        let mut started = || waiting.iter_mut().filter_map(|one| one.now_or_never()).count();
-        assert_eq!(started(), 0);
-        for _ in 0..6 {
-            door.end_turn(now);
-            passes(&mut crowd);
+        let began = runtime::now();
+        door.note_backlog(Some(began));
+        for tenth in 0..15 {
+            door.end_turn(began + SECOND * tenth / 10);
         }
-        assert_eq!(started(), 3);
+        assert!(door.is_overloaded());
     });
 }
 

@@ -1,7 +1,7 @@
 //! Decides which requests wait at the door: those of buyers who hold nothing yet, and costly reads.
 //!
-//! A paid checkout begins with a placement too, because it repeats its order to find it. The
-//! released clients do not mark that repeat, so the door looks the key up in this node's replica.
+//! A paid checkout begins with a placement too, because it repeats its order to find it. Not
+//! every caller marks that repeat, so the door looks the key up in this node's replica.
 //! The replica may lag, and lacks filed keys. Such a repeat then waits like a new order, and is at
 //! worst shed and repeated: the lookup never decides an answer.
 
@@ -13,7 +13,7 @@ use holdfast_ledger::cluster::access::Scopes;
 use holdfast_ledger::{NameRef, OrderBook, PlaceRef, ScopeRef};
 
 use super::overload::DELAY_TARGET;
-use super::{Door, DoorTicket, Entrance, Pass};
+use super::{Door, DoorTicket, Pass};
 use crate::http::access::policy::Permission;
 use crate::http::problem::HttpError;
 use crate::http::problem::body::ProblemBody;
@@ -34,7 +34,7 @@ pub(super) enum WorkKind {
 }
 
 impl WorkKind {
-    pub(super) fn of(route: Route) -> Option<WorkKind> {
+    fn of(route: Route) -> Option<WorkKind> {
         use Route::{ListEvents, PlaceHold, PlaceOrder, ReadHold, ReadReceipt, ReadSelf};
         if matches!(route, PlaceHold | PlaceOrder) {
             return Some(WorkKind::Placement);
@@ -46,12 +46,20 @@ impl WorkKind {
     }
 }
 
+/// A request as the door sees it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Work {
+    pub(super) kind: WorkKind,
+    /// The number of single requests that cost as much.
+    pub(super) size: u32,
+}
+
 /// The parts of a placement's key that are outside its body.
-pub(super) struct PlacementHead<'a> {
-    pub(super) tenant: &'a str,
+struct PlacementHead<'a> {
+    tenant: &'a str,
     /// `None` for an order.
-    pub(super) item: Option<&'a str>,
-    pub(super) key: &'a str,
+    item: Option<&'a str>,
+    key: &'a str,
 }
 
 /// The first look of a request at the door.
@@ -63,32 +71,26 @@ pub(crate) enum Reception {
 
 impl Reception {
     /// A malformed request starts at once, and gets its 400.
-    fn of(call: &HttpCall, kind: WorkKind) -> Reception {
-        let reception = Entrance::with(|Entrance { door, first_pass }| {
-            if let Some(pass) = first_pass.take() {
-                return Some(Reception::Start(Some(pass)));
-            }
-            // The head may have arrived long before the body.
-            let now = runtime::now();
-            let approach = door.approach(now);
-            if approach.is_clear {
-                return Some(Reception::Start(Some(door.pass(kind, now))));
-            }
-            let arrived = call.arrived - approach.lag;
-            let deadline = call.deadline().ok()? - approach.lag;
-            let ticket = DoorTicket::single(kind, call.tenant().ok()?, arrived, deadline);
-            Some(Reception::Wait(DoorWaiter { door: Arc::clone(door), ticket }))
-        });
-        reception.unwrap_or(Reception::Start(None))
+    fn of(call: &HttpCall, work: Work) -> Reception {
+        let Some(door) = Door::of_task() else { return Reception::Start(None) };
+        // The head may have arrived long before the body.
+        let now = runtime::now();
+        let approach = door.approach(now);
+        if approach.is_clear {
+            return Reception::Start(Some(door.pass(work, now)));
+        }
+        let (Ok(deadline), Ok(tenant)) = (call.deadline(), call.tenant()) else {
+            return Reception::Start(None);
+        };
+        let arrived = call.arrived - approach.lag;
+        let ticket = DoorTicket::new(work, tenant, arrived, deadline - approach.lag);
+        Reception::Wait(DoorWaiter { door, ticket })
     }
 
     pub(crate) fn of_batch(call: &HttpCall, operations: usize) -> Reception {
-        let mut reception = Reception::of(call, WorkKind::Placement);
-        if let Reception::Wait(waiter) = &mut reception {
-            let requests = operations.div_ceil(OPERATIONS_PER_REQUEST);
-            waiter.ticket.cost *= u32::try_from(requests).expect("a batch is limited");
-        }
-        reception
+        let size = operations.div_ceil(OPERATIONS_PER_REQUEST);
+        let size = u32::try_from(size).expect("a batch is limited");
+        Reception::of(call, Work { kind: WorkKind::Placement, size })
     }
 }
 
@@ -129,12 +131,12 @@ impl DoorWaiter {
         if !self.door.is_overloaded() && runtime::now() >= self.ticket.deadline {
             return HttpError::late();
         }
-        self.door.count_shed(count);
+        self.door.figures.count_shed(count);
         shed_problem().into()
     }
 }
 
-pub(crate) fn shed_problem() -> ProblemBody {
+pub(super) fn shed_problem() -> ProblemBody {
     ProblemBody::new(
         ProblemKind::Overloaded,
         "The node is overloaded, and serves buyers who hold units first; nothing was taken. Retry \
@@ -154,7 +156,7 @@ impl HttpState {
         call: &mut HttpCall,
     ) -> Result<Option<Pass>, HttpError> {
         let Some(kind) = WorkKind::of(route) else { return Ok(None) };
-        let pass = match Reception::of(call, kind) {
+        let pass = match Reception::of(call, Work { kind, size: 1 }) {
             Reception::Start(pass) => pass,
             Reception::Wait(waiter) => Box::pin(self.wait_at_door(&waiter, route, call)).await?,
         };
@@ -174,7 +176,7 @@ impl HttpState {
         route: Route,
         call: &HttpCall,
     ) -> Result<Option<Pass>, HttpError> {
-        let kind = waiter.ticket.kind;
+        let kind = waiter.ticket.work.kind;
         let goes_first = || kind == WorkKind::Placement && self.goes_first(route, call);
         let is_looked_up = waiter.expects_long_wait();
         if is_looked_up && goes_first() {
@@ -190,12 +192,7 @@ impl HttpState {
         if kind == WorkKind::Read {
             failure = failure.for_read();
         }
-        // Near the limit, the crowd would evict the idle connections of buyers who are paying.
-        let is_crowded = self.counts.connections.is_nearly_full(self.limits.connections_max);
-        if is_crowded || !waiter.door.keeps_connection() {
-            failure = failure.closing();
-        }
-        Err(failure)
+        Err(failure.closing())
     }
 
     /// Returns whether a single placement is that of a holder. A malformed one is not.
@@ -212,7 +209,7 @@ impl HttpState {
 
     /// Returns whether a placement continues an earlier one: it is a late payment, an edit, an
     /// exchange, or a repeat. Reads only the members of the body that say so.
-    pub(super) fn is_holder(&self, head: PlacementHead<'_>, mut body: Fields<'_>) -> bool {
+    fn is_holder(&self, head: PlacementHead<'_>, mut body: Fields<'_>) -> bool {
         if body.flag("reacquire") || body.has("replaces") || body.has("returns") {
             return true;
         }

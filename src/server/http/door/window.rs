@@ -5,7 +5,8 @@
 //! left. So the window shrinks while most placements take too long, and the rest wait at the door.
 //!
 //! "Too long" is relative to a placement that has little company, because a slow disk or a distant
-//! leader is no queue, and needs many placements in progress.
+//! leader is no queue, and needs many placements in progress. A batch counts as the single
+//! placements that cost as much.
 
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub(super) struct Window {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Started {
     at: Instant,
+    size: u32,
     round: u64,
     had_little_company: bool,
 }
@@ -64,9 +66,10 @@ impl Window {
         self.in_progress < self.size
     }
 
-    pub(super) fn start(&mut self, now: Instant) -> Started {
-        self.in_progress += 1;
-        Started { at: now, round: self.round, had_little_company: self.in_progress <= WINDOW_MIN }
+    pub(super) fn start(&mut self, size: u32, now: Instant) -> Started {
+        let had_little_company = self.in_progress < WINDOW_MIN;
+        self.in_progress += size;
+        Started { at: now, size, round: self.round, had_little_company }
     }
 
     /// Ends a placement with the status of its response, if it had one.
@@ -82,14 +85,14 @@ impl Window {
         }
         if is_decided && started.round == self.round {
             let slow_from = (2 * self.base.unwrap_or_default()).clamp(SLOW_MIN, SLOW_MAX);
-            self.ended += 1;
-            self.slow += u32::from(took > slow_from);
-            self.quick += u32::from(took * 3 < slow_from * 2);
-            if self.ended == WINDOW_MIN {
+            self.ended += started.size;
+            self.slow += started.size * u32::from(took > slow_from);
+            self.quick += started.size * u32::from(took * 3 < slow_from * 2);
+            if self.ended >= WINDOW_MIN {
                 self.resize();
             }
         }
-        self.in_progress -= 1;
+        self.in_progress -= started.size;
     }
 
     fn resize(&mut self) {
@@ -127,7 +130,7 @@ mod tests {
         let now = runtime::now();
         let mut in_progress = 0;
         for _ in 0..rounds {
-            let starts = (0..2_000).map_while(|_| window.has_room().then(|| window.start(now)));
+            let starts = (0..2_000).map_while(|_| window.has_room().then(|| window.start(1, now)));
             let started = Vec::from_iter(starts);
             in_progress = started.len() as u64;
             for one in started {
@@ -156,6 +159,21 @@ mod tests {
                 assert!((80..=160).contains(&in_progress), "{in_progress}");
             }
             assert_eq!(settle(&mut window, 10, GRANTED, |_| 5), 2_000);
+        });
+    }
+
+    #[test]
+    fn one_slow_batch_closes_the_window_like_its_single_placements() {
+        run(async {
+            let mut window = Window::default();
+            let now = runtime::now();
+            let quick = window.start(1, now);
+            window.end(quick, Some(GRANTED), now);
+            let [first, _second, _third] = [(); 3].map(|()| window.start(60, now));
+            window.end(first, Some(GRANTED), now + SLOW_MAX);
+            assert!(window.has_room());
+            window.start(60, now);
+            assert!(!window.has_room());
         });
     }
 

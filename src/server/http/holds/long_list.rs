@@ -5,6 +5,7 @@
 
 use holdfast_ledger::{Found, HoldListing, ItemView, NameRef, Query, ShardId};
 
+use crate::http::door::scans::wait_to_scan;
 use crate::http::items::spread::shards_of;
 use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
@@ -49,6 +50,7 @@ pub(super) async fn pages(
     else {
         return Ok(None);
     };
+    let _place = wait_to_scan(call).await?;
     let with_next = HoldListing { limit: listing.limit + 1, ..listing };
     let mut pages = Vec::new();
     for (shard, origin) in shards.iter().zip(origins) {

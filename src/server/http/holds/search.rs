@@ -8,6 +8,7 @@ use holdfast_ledger::{BucketId, HoldSearch, ItemName, Query, SearchPoint, ShardI
 
 use super::bodies::{HoldBody, HoldPage};
 use super::{LIST_PARAMETERS, state_of};
+use crate::http::door::scans::wait_to_scan;
 use crate::http::items::spread;
 use crate::http::problem::HttpError;
 use crate::http::request::{HttpCall, Parameters};
@@ -96,6 +97,7 @@ pub(super) async fn list(
     let consistency = parameters.consistency(Consistency::Leader)?;
     let item = existing_item(state, call, consistency).await?;
     let shards = catch_up_on_tenant(state, call, consistency).await?;
+    let _place = wait_to_scan(call).await?;
     let found = loop {
         let buyer = if meaning == PlusMeaning::Space { with_space } else { with_plus };
         let search =

@@ -13,6 +13,7 @@ use utoipa::openapi::Required;
 use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
 use super::{item_response, spread, stock};
+use crate::http::door::scans::wait_to_scan;
 use crate::http::openapi::parameter::{query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, map_answer, not_found};
@@ -42,6 +43,7 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (item, origin) = state.find_item(call, &name, consistency).await?;
     let deadline = call.deadline()?;
     state.reach(&origin, deadline).await?;
+    let _place = wait_to_scan(call).await?;
     // One extra entry shows whether there is a next page.
     let range = (before, limit as usize + 1);
     let reason = parameters.text("reason");

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use super::spread::find_shards;
 use crate::http::access::positions::{Position, Positions};
+use crate::http::door::scans::wait_to_scan;
 use crate::http::holds::long_list::local_origins;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, Origin, not_found};
@@ -99,6 +100,7 @@ async fn recount(
 ) -> Result<(), HttpError> {
     let shards = [shard];
     if local_origins(state, call, &shards, name.borrowed(), consistency).await?.is_some() {
+        let _place = wait_to_scan(call).await?;
         let found = state.gateway.recount_holds(shard, name.borrowed(), call.deadline()?).await;
         mismatches.extend(found.ok_or_else(HttpError::late_read)?);
         return Ok(());

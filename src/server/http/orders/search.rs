@@ -8,6 +8,7 @@ use holdfast_ledger::{HoldState, HoldView, OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::http::door::scans::wait_to_scan;
 use crate::http::holds::bodies::HoldBody;
 use crate::http::holds::{NOTE_BYTES_MAX, lists_sales};
 use crate::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
@@ -107,6 +108,9 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (_, origin) = state.find(call, book, consistency).await?;
     let deadline = call.deadline()?;
     state.reach(&origin, deadline).await?;
+    // A payment's callback finds its order by the reference, which has an index.
+    let is_scan = !matches!(filter, OrderFilter::Reference(_));
+    let _place = if is_scan { wait_to_scan(call).await? } else { None };
 
     // A raw `+` is a plus if that finds an order, and a space otherwise.
     let literal = call.literal_query(&PARAMETERS);

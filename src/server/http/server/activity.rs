@@ -92,12 +92,6 @@ impl Activity {
             && self.write_blocked_since.load(Ordering::Relaxed) == 0
     }
 
-    /// Records whether the first request waits at the door, before it has begun.
-    pub(super) fn set_waiting(&self, is_waiting: bool) {
-        self.in_flight.store(is_waiting.into(), Ordering::Relaxed);
-        self.idle_since.store(self.now(), Ordering::Relaxed);
-    }
-
     pub(super) fn opened_at(&self) -> Instant {
         self.opened_at
     }

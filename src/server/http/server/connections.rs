@@ -71,12 +71,6 @@ impl Connections {
         if ceiling > 0 { max.min(ceiling) } else { max }
     }
 
-    /// Returns whether seven eighths of the places are taken.
-    pub(crate) fn is_nearly_full(&self, max: usize) -> bool {
-        let limit = self.limit(max);
-        self.open() > limit - limit / 8
-    }
-
     /// Returns whether one more connection may be accepted, even if it is above the limit.
     pub(super) fn has_spare_descriptor(&self) -> bool {
         self.inner.surplus.load(Ordering::Relaxed) < SURPLUS_MAX

@@ -36,10 +36,6 @@ impl Dispatcher {
         Dispatcher { router: router(state), state: Some(Arc::clone(state)) }
     }
 
-    pub(super) fn state(&self) -> Option<&HttpState> {
-        self.state.as_deref()
-    }
-
     pub(super) fn start(
         &self,
         request: hyper::Request<Incoming>,
@@ -56,7 +52,7 @@ impl Dispatcher {
 }
 
 /// Returns the route of a POST that skips the router.
-pub(in crate::http) fn direct_route(path: &str) -> Option<Route> {
+fn direct_route(path: &str) -> Option<Route> {
     let is_between = |start: &str, end: &str| {
         let name = path.strip_circumfix(start, end);
         name.is_some_and(|name| !name.is_empty() && !name.contains('/'))

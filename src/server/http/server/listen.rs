@@ -13,8 +13,9 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 /// The connections that may wait for a node that keeps up. `net.core.somaxconn` can lower it.
 const LONG_BACKLOG: i32 = 4_096;
-/// The connections that may wait for an overloaded node. It accepts them within two turns.
-const SHORT_BACKLOG: i32 = 128;
+/// The connections that may wait for an overloaded node. It may accept only one in a turn, and
+/// its turns may be long, so more would wait until their callers have left.
+pub(super) const SHORT_BACKLOG: i32 = 8;
 
 /// Binds an address without listening yet. SO_REUSEADDR lets a restarted node bind at once.
 ///

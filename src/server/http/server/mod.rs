@@ -1,6 +1,6 @@
 //! The server loop of one HTTP thread: accepts, limits and times out connections.
 //!
-//! `accept.rs` paces new connections, and the thread's [`Door`] its handshakes and placements.
+//! `accept/` paces new connections, and the thread's [`Door`] its placements and reads.
 //!
 //! A client that is silent, sends its head slowly or does not read its response is disconnected
 //! within twice the relevant timeout, and an idle one within the idle timeout. Body timeouts are in
@@ -22,7 +22,6 @@ mod encryption;
 mod framing;
 mod idle;
 pub(super) mod listen;
-mod opening;
 mod over_limit;
 mod socket;
 pub(super) mod visitor;
@@ -41,6 +40,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 
 use self::accept::{Accepted, PacedListener};
@@ -48,15 +48,15 @@ pub(super) use self::activity::WriteTimeout;
 use self::activity::{Activity, check_interval};
 use self::connections::{ConnectionPermit, Connections};
 use self::dispatch::Dispatcher;
-use self::encryption::TlsPolicy;
-use self::opening::{OpenedConnection, open};
+use self::encryption::{TlsPolicy, negotiate};
 use self::socket::MonitoredSocket;
 use super::Limits;
-use super::door::{Door, Entrance};
+use super::door::Door;
 use super::problem::HttpError;
 use super::problem::body::ProblemBody;
 use crate::runtime;
 use crate::tls::port::PortTls;
+use crate::tls::stream::MaybeTls;
 
 /// The shutdown phase, broadcast to all connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +105,8 @@ pub(crate) async fn serve_with(
             () = door.run() => {}
         }
     }));
-    let mut listener = PacedListener::new(listener, &thread.door, &connections)?;
+    let mut listener =
+        PacedListener::new(listener, &thread.door, &connections, thread.tls.is_some())?;
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
@@ -172,11 +173,11 @@ async fn serve_connection(
     };
     let opened = tokio::select! {
         biased;
-        opened = open(&thread, accepted, &permit) => opened,
+        opened = open(&thread, accepted.socket, &permit) => opened,
         () = evicted.as_mut() => return,
         () = phase_rx.wait_for(is_unwanted).map(drop) => return,
     };
-    let OpenedConnection { stream, policy, unread, entrance } = match opened {
+    let OpenedConnection { stream, policy, unread } = match opened {
         Ok(Some(opened)) => opened,
         Ok(None) => return,
         Err(error) => return crate::debug!(%error, "a connection ended before its first request"),
@@ -188,10 +189,8 @@ async fn serve_connection(
     builder.keep_alive(!permit.is_over_limit && *phase_rx.borrow() == ServerPhase::Serving);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
     let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
-    let service = service_fn(|request| {
-        let handling = handle_request(dispatcher, &activity, &guard, policy, request);
-        handling.inspect(|_| Entrance::end_request())
-    });
+    let service =
+        service_fn(|request| handle_request(dispatcher, &activity, &guard, policy, request));
     let mut serving = pin!(builder.serve_connection(TokioIo::new(socket), service));
     let watching = async {
         loop {
@@ -231,12 +230,45 @@ async fn serve_connection(
             }
         }
     };
-    let serving = entrance.serve(watching);
+    let serving = Arc::clone(&thread.door).serve(watching);
     if guard.permit.is_over_limit {
         runtime::timeout(over_limit::SERVE_TIMEOUT, serving).await.ok();
     } else {
         serving.await;
     }
+}
+
+/// A connection that is ready for its first request.
+struct OpenedConnection {
+    stream: MaybeTls,
+    policy: TlsPolicy,
+    /// The start of the first request, if it has been read.
+    unread: Vec<u8>,
+}
+
+/// Opens a connection. Returns `None` if it was above the limit, and has had its answer.
+///
+/// # Errors
+///
+/// Fails if the client leaves, is silent for too long, or fails its handshake.
+async fn open(
+    thread: &ServerThread,
+    socket: TcpStream,
+    permit: &ConnectionPermit,
+) -> io::Result<Option<OpenedConnection>> {
+    let _ = socket.set_nodelay(true);
+    let time = if permit.is_over_limit {
+        over_limit::REJECT_TIMEOUT
+    } else {
+        thread.limits.header_timeout
+    };
+    let negotiated = runtime::timeout(time, negotiate(socket, thread.tls.as_deref())).await;
+    let (mut stream, policy) = negotiated.map_err(|_| io::ErrorKind::TimedOut)??;
+    if !permit.is_over_limit {
+        return Ok(Some(OpenedConnection { stream, policy, unread: Vec::new() }));
+    }
+    let head = over_limit::screen(&mut stream, || permit.connections.count_refusal()).await;
+    Ok(head.map(|unread| OpenedConnection { stream, policy, unread }))
 }
 
 /// Keeps a permit until the connection and its requests have ended. A client therefore cannot

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::http_ports::PROBE_CONNECTIONS_MAX;
 use crate::config::NodeConfig;
 use crate::http::{Connections, SURPLUS_MAX};
 use crate::node::NodeError;
@@ -53,6 +54,8 @@ pub(crate) struct DescriptorBudget {
     peers: usize,
     segments: usize,
     webhooks: usize,
+    /// The connections of the probes' port.
+    probes: usize,
 }
 
 impl DescriptorBudget {
@@ -70,6 +73,7 @@ impl DescriptorBudget {
             peers: PEERS_MIN,
             segments: 0,
             webhooks: 0,
+            probes: config.http.probe_listen().map_or(0, |_| PROBE_CONNECTIONS_MAX + SURPLUS_MAX),
         };
         if budget.limit < LIMIT_MIN {
             let what = format!("a node needs at least {LIMIT_MIN} open files");
@@ -113,7 +117,7 @@ impl DescriptorBudget {
         let files = FIXED + self.threads * PER_THREAD + self.shards * PER_SHARD + self.segments;
         // Each thread and the three polls have a forwarding connection, in both directions.
         let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 3);
-        let unadmitted = PeerLimits::default().handshakes_max + SURPLUS_MAX;
+        let unadmitted = PeerLimits::default().handshakes_max + SURPLUS_MAX + self.probes;
         files + (self.peers + JOINING_PEERS) * per_peer + unadmitted + self.webhooks * PER_WEBHOOK
     }
 
@@ -151,6 +155,7 @@ mod tests {
             peers: 2,
             segments: 0,
             webhooks: 0,
+            probes: 0,
         };
         assert_eq!(usual.clients(), 564);
         assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 464);

@@ -2,6 +2,7 @@
 
 mod certificates;
 pub(crate) mod descriptors;
+mod http_ports;
 pub(crate) mod memory;
 pub(crate) mod startup_log;
 pub(crate) mod threads;

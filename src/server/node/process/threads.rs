@@ -5,18 +5,17 @@
 //! shards share threads, which saves cross-thread wake-ups. `storage` owns the threads for the log
 //! and the pages.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use socket2::Socket;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 use super::certificates::{self, CertificateWatcher};
 use super::descriptors::DescriptorBudget;
+use super::http_ports::HttpPorts;
 use super::memory::warm;
 use super::startup_log::log_startup;
 use crate::clock::WallClock;
@@ -63,7 +62,7 @@ const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_millis(900);
 /// Time allowed for the HTTP threads beyond their drain timeout.
 const GRACE: Duration = Duration::from_millis(200);
 
-fn event_loop() -> std::io::Result<Runtime> {
+pub(super) fn event_loop() -> std::io::Result<Runtime> {
     // By default, a busy thread runs only one task in 31 that another thread has woken. The calls
     // that wait for a replica or a new leader would starve behind a crowd.
     Builder::new_current_thread().global_queue_interval(2).enable_all().build()
@@ -148,7 +147,7 @@ impl Node {
         if data_dir.path().join(RETIRED_FILE).exists() {
             return Err(NodeError::Retired { dir: data_dir.path().to_path_buf() });
         }
-        let socket = addresses(&config)?;
+        let ports = HttpPorts::bind(&config)?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         if let Err(error) = full_disk::ballast(&config, &disk).restore() {
             crate::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
@@ -186,7 +185,7 @@ impl Node {
         if members.is_some() {
             state.lifecycle.enter(ServiceStage::Loading);
         }
-        let http = serve_http(&config, socket, &state, &stopped)?;
+        let http = ports.serve(&config, &state, &stopped)?;
         let drain_max = Duration::from_millis(config.http.drain_ms);
         let node =
             Node { controller, state, stop, http, drain_max, _certificates, _data_dir: data_dir };
@@ -267,46 +266,6 @@ impl Node {
     }
 }
 
-/// Listens on `socket` and starts the HTTP threads.
-fn serve_http(
-    config: &NodeConfig,
-    socket: Socket,
-    state: &Arc<http::HttpState>,
-    stopped: &watch::Receiver<bool>,
-) -> Result<Vec<std::thread::JoinHandle<()>>, NodeError> {
-    let listener =
-        http::listen(socket).map_err(|e| listen_error("http.listen", config.http.listen, e))?;
-    if let Ok(bound) = listener.local_addr() {
-        crate::info!("HTTP on {bound}, advertised as {}", config.http.advertised());
-    }
-    let mut threads = Vec::new();
-    let connections = state.connections();
-    for at in 0..config.http.thread_count() {
-        let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
-        let dispatcher = http::Dispatcher::of(state);
-        let limits = limits::http(config);
-        let connections = connections.clone();
-        let tls = state.tls.get().and_then(|tls| tls.http.clone());
-        let mut stopped = stopped.clone();
-        let work = async move {
-            let stop = async move {
-                stopped.wait_for(|stop| *stop).await.ok();
-            };
-            let served = http::serve_with(socket, dispatcher, limits, connections, tls, stop).await;
-            if let Err(error) = served {
-                vital::report(format!("an HTTP thread ended: {error}"));
-            }
-        };
-        let run = move || match event_loop() {
-            Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
-            Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
-        };
-        let spawned = std::thread::Builder::new().name(format!("http-{at}")).spawn(run);
-        threads.push(spawned.map_err(|e| NodeError::io("an HTTP thread", e))?);
-    }
-    Ok(threads)
-}
-
 #[cfg(not(feature = "sim"))]
 pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> NetworkOf {
     let taken = limits::taken_frames(&limits);
@@ -319,24 +278,4 @@ pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> 
 pub(crate) fn network_factory(limits: PeerLimits, _: Option<Arc<PortTls>>) -> NetworkOf {
     let nobody = SimNetwork::new(0, SimDefaults::default());
     Arc::new(move |local| Network::sim(&nobody, local, limits.clone()))
-}
-
-fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeError {
-    let message = format!(
-        "cannot listen on {address}: stop the process that uses it, or change the key `{key}`"
-    );
-    NodeError::io(message, error)
-}
-
-/// Binds the HTTP address and checks that the peer address is free. An empty node opens its peer
-/// port only later, when it enters a cluster.
-fn addresses(config: &NodeConfig) -> Result<Socket, NodeError> {
-    let peer = config.peer.listen;
-    let http = config.http.listen;
-    // It does not listen, so that no peer is accepted and then dropped.
-    let tried = http::bind(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
-    let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;
-    crate::info!("peers on {peer}, advertised as {}", config.peer.advertised());
-    drop(tried);
-    Ok(socket)
 }
