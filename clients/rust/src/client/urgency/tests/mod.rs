@@ -13,7 +13,7 @@ use crate::client::{
     CallError, Checkout, CheckoutOutcome, Client, ClientConfig, ConfirmOptions, Purchase,
     Reservation, Selection,
 };
-use crate::runtime::{now, sleep, timeout};
+use crate::runtime::{now, timeout};
 
 /// The time of a placement that cannot succeed.
 const BRIEF: Duration = Duration::from_millis(400);
@@ -79,7 +79,7 @@ async fn finish_in_a_rush(node_count: usize, is_batching: bool) {
     }
     for round in 0..2 {
         // Meanwhile the crowd loses every connection that it can get.
-        sleep(BRIEF).await;
+        timeout(BRIEF, client.reserve(&order(), "late", client.deadline())).await.unwrap_err();
         let part = round * 10..(round + 1) * 10;
         let voiding = keys("voiding", 10);
         let within = Duration::from_secs(10);
