@@ -241,6 +241,15 @@ impl Door {
         self.state.lock().backlog_since = since;
     }
 
+    pub(super) fn backlog_since(&self) -> Option<Instant> {
+        self.state.lock().backlog_since
+    }
+
+    /// Returns the length of the last turn, or zero if the thread has caught up.
+    pub(super) fn last_turn(&self) -> Duration {
+        self.state.lock().last_turn
+    }
+
     /// Waits until all tasks that are ready now have run.
     pub(super) async fn next_turn(&self) {
         let ended = self.turn_ended.notified();

@@ -21,6 +21,11 @@ impl Door {
         self.join_line(ticket("shop", runtime::now()))
     }
 
+    /// Sets the length of the last turn.
+    pub(in crate::http) fn report_turn(&self, length: Duration) {
+        self.state.lock().last_turn = length;
+    }
+
     /// Ends a turn, and starts no request.
     pub(in crate::http) fn pass_turn(&self) {
         self.turn_ended.notify_waiters();

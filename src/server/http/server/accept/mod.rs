@@ -6,6 +6,9 @@
 //! So each turn of the door allows a few connections, once there is a crowd or if they need
 //! handshakes. An idle thread's turns take no time, so the pace slows only a busy one. The others
 //! wait in the backlog, whose age the door counts as a delay.
+//!
+//! The size of a crowd depends on the node: on a slow one, a few hundred callers make the turns so
+//! long that no answer arrives in time. So long turns count as a crowd too.
 
 #[cfg(test)]
 mod tests;
@@ -21,10 +24,12 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::connections::Connections;
 use crate::http::door::Door;
-use crate::runtime::{self, Instant, time_between};
+use crate::runtime::{self, time_between};
 
-/// The open connections from which the callers count as a crowd. Fewer limit their own attempts.
+/// The open connections from which the callers count as a crowd, before any turn shows it.
 const CROWD_MIN: usize = 800;
+/// The length of a turn from which they do. A call needs several turns for its answer.
+const CROWDED_TURN_MIN: Duration = Duration::from_millis(100);
 /// The plain connections that a turn allows.
 const PER_TURN: i32 = 8;
 /// The same while a crowd overloads the node and requests wait. A newcomer could only join them.
@@ -46,8 +51,6 @@ pub(super) struct PacedListener<'a> {
     has_tls: bool,
     /// The plain connections that may still be accepted. A handshake can make it negative.
     allowance: i32,
-    /// The time since which this thread has not found the backlog empty.
-    backlog_since: Option<Instant>,
 }
 
 /// A new connection.
@@ -65,14 +68,7 @@ impl<'a> PacedListener<'a> {
     ) -> io::Result<PacedListener<'a>> {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
-        Ok(PacedListener {
-            listener,
-            door,
-            connections,
-            has_tls,
-            allowance: 0,
-            backlog_since: None,
-        })
+        Ok(PacedListener { listener, door, connections, has_tls, allowance: 0 })
     }
 
     pub(super) async fn accept(&mut self) -> Accepted {
@@ -104,23 +100,25 @@ impl<'a> PacedListener<'a> {
 
     /// A short backlog hides the crowd, so it counts as one until the overload ends.
     fn has_crowd(&self) -> bool {
-        self.connections.open() >= CROWD_MIN || self.connections.backlog().is_short()
+        self.connections.open() >= CROWD_MIN
+            || self.door.last_turn() >= CROWDED_TURN_MIN
+            || self.connections.backlog().is_short()
     }
 
     /// Waits for a connection. One whose caller has left a standing backlog counts as aborted.
-    async fn next_connection(&mut self) -> io::Result<Accepted> {
+    async fn next_connection(&self) -> io::Result<Accepted> {
         let flags = (SocketFlags::NONBLOCK | SocketFlags::CLOEXEC).bits().cast_signed();
         // Tokio's `accept` does not tell whether the backlog was empty.
         let (socket, from) = match SockRef::from(&self.listener).accept4(flags) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.note_backlog(None);
+                self.door.note_backlog(None);
                 let (socket, from) = self.listener.accept().await?;
                 return Ok(Accepted { socket, from });
             }
             accepted => accepted?,
         };
-        if self.backlog_since.is_none() {
-            self.note_backlog(Some(runtime::now()));
+        if self.door.backlog_since().is_none() {
+            self.door.note_backlog(Some(runtime::now()));
         }
         // At other times, a caller that has closed its sending side may still read the answer.
         if self.is_backlog_standing() && has_closed(&socket) {
@@ -130,13 +128,9 @@ impl<'a> PacedListener<'a> {
         Ok(Accepted { socket: TcpStream::from_std(socket.into())?, from })
     }
 
-    fn note_backlog(&mut self, since: Option<Instant>) {
-        self.backlog_since = since;
-        self.door.note_backlog(since);
-    }
-
     fn is_backlog_standing(&self) -> bool {
-        self.backlog_since.is_some_and(|since| time_between(since, runtime::now()) > STANDING_MIN)
+        let since = self.door.backlog_since();
+        since.is_some_and(|since| time_between(since, runtime::now()) > STANDING_MIN)
     }
 
     fn fit_backlog(&self) {

@@ -46,7 +46,7 @@ fn turns_for(listener: &mut PacedListener<'_>, count: usize) -> usize {
     listener.allowance = 0;
     let turns = |_| {
         let _caller = connect(listener).expect("the backlog is empty");
-        listener.backlog_since = None;
+        listener.door.note_backlog(None);
         accept(listener).1
     };
     (0..count).map(turns).sum()
@@ -96,6 +96,21 @@ async fn turn_takes_few_connections_of_a_crowd_and_fewest_beside_a_line() {
     }
 }
 
+/// Slow nodes with 500 callers each accepted all of them, and answered none in time for 12 s.
+#[tokio::test]
+async fn few_callers_are_a_crowd_if_they_make_the_turns_long() {
+    let connections = Connections::default();
+    let door = Door::new(connections.doors());
+    let mut listener = listener(&door, &connections, false);
+    door.report_turn(CROWDED_TURN_MIN / 2);
+    assert_eq!(turns_for(&mut listener, 32), 0);
+    door.report_turn(CROWDED_TURN_MIN);
+    assert_eq!(turns_for(&mut listener, 32), 4);
+    assert_eq!(connections_that_can_wait(&mut listener), BURST, "a stall is no overload");
+    door.report_overload(true);
+    assert_eq!(connections_that_can_wait(&mut listener), SHORT_BACKLOG as usize + 1);
+}
+
 #[tokio::test]
 async fn caller_that_has_closed_is_dropped_only_from_a_standing_backlog() {
     for is_standing in [false, true] {
@@ -106,7 +121,7 @@ async fn caller_that_has_closed_is_dropped_only_from_a_standing_backlog() {
         closed.write_all(b"GET /livez HTTP/1.1\r\n\r\n").expect("the buffer has room");
         closed.shutdown(Shutdown::Write).expect("it is connected");
         let open = connect(&listener).expect("the backlog has room");
-        listener.backlog_since = is_standing.then(|| runtime::now() - 2 * STANDING_MIN);
+        door.note_backlog(is_standing.then(|| runtime::now() - 2 * STANDING_MIN));
         let expected = if is_standing { &open } else { &closed };
         assert_eq!(accept(&mut listener).0.from, expected.local_addr().expect("it is bound"));
     }
