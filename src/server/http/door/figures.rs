@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::standstill::Standstills;
 use crate::runtime::{self, Instant, time_between};
 use crate::shard::millis;
 
@@ -17,6 +18,7 @@ pub(crate) struct DoorFigures {
     overloads: AtomicU64,
     /// Present while any thread is overloaded.
     overload: Mutex<Option<Overload>>,
+    standstills: Mutex<Standstills>,
 }
 
 // Keeps the public `Connections` unwind-safe. No update here can be left half done.
@@ -58,6 +60,11 @@ impl DoorFigures {
         let gauges = Arc::new(ThreadGauges::default());
         self.threads.lock().push(Arc::clone(&gauges));
         ThreadFigures { node: Arc::clone(self), gauges }
+    }
+
+    /// Notes that the process runs. A gap between two calls is a standstill.
+    pub(crate) fn note_running(&self, now: Instant) {
+        self.standstills.lock().note_running(now);
     }
 
     /// Returns whether any thread is overloaded.
@@ -116,6 +123,11 @@ impl ThreadFigures {
         if self.gauges.is_overloaded.swap(is_overloaded, Relaxed) != is_overloaded {
             self.node.review(delay);
         }
+    }
+
+    /// Returns whether the node has just stood still.
+    pub(super) fn is_catching_up(&self, now: Instant) -> bool {
+        self.node.standstills.lock().is_catching_up(now)
     }
 
     pub(super) fn count_shed(&self, requests: u64) {

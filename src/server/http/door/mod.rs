@@ -20,6 +20,7 @@ pub(super) mod figures;
 mod line;
 mod overload;
 pub(super) mod scans;
+mod standstill;
 #[cfg(test)]
 mod tests;
 pub(super) mod triage;
@@ -278,7 +279,11 @@ impl Door {
         let requests = state.requests.oldest().map(|waiting| waiting.ticket.arrived);
         let oldest = requests.chain(state.backlog_since).min();
         let delay = oldest.map_or(Duration::ZERO, |at| time_between(at, now)).max(turn);
-        state.overload = state.overload.after(delay, now);
+        let verdict = state.overload.after(delay, now);
+        let begins = verdict.is_overloaded() && !state.overload.is_overloaded();
+        if !(begins && self.figures.is_catching_up(now)) {
+            state.overload = verdict;
+        }
         self.figures.note_turn(delay, state.overload.is_overloaded());
 
         let starts = state.take_starts(self, now);

@@ -155,6 +155,32 @@ fn backlog_that_stands_is_an_overload_although_no_request_waits() {
     });
 }
 
+/// A shop at 0.4 of its capacity stood still for 2 s, and then shed a hundred orders.
+#[test]
+fn queue_after_a_standstill_is_no_overload_unless_it_lasts_or_the_standstills_repeat() {
+    run(async {
+        let node = Arc::new(DoorFigures::default());
+        let seconds_until_overload = |stopped: Instant, lasted: Duration| {
+            let door = Arc::new(Door::new(&node));
+            let resumed = stopped + lasted;
+            node.note_running(stopped);
+            node.note_running(resumed);
+            door.note_backlog(Some(stopped));
+            (0..9).find(|&second| {
+                (0..=10).for_each(|tenth| {
+                    door.end_turn(resumed + SECOND * second + SECOND * tenth / 10);
+                });
+                door.is_overloaded()
+            })
+        };
+        let began = runtime::now();
+        assert_eq!(seconds_until_overload(began, SECOND / 2), Some(0));
+        assert_eq!(seconds_until_overload(began + SECOND, 2 * SECOND), Some(3));
+        assert_eq!(seconds_until_overload(began + 3 * SECOND, 6 * SECOND), Some(0));
+        assert_eq!(seconds_until_overload(began + 9 * SECOND, 30 * SECOND), Some(3));
+    });
+}
+
 #[test]
 fn overload_is_reported_from_its_first_thread_to_its_last() {
     run(async {
