@@ -20,6 +20,7 @@ mod operations;
 mod patch;
 mod paths;
 mod planted;
+mod positional;
 mod project;
 mod readers;
 mod reads;

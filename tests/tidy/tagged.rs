@@ -52,7 +52,7 @@ const FOREIGN: &str = "Arc BTreeMap BTreeSet Box Bytes NonZeroU32 NonZeroU64 Opt
 
 /// The stored names of each struct, enum and variant with fields, in their order. A field that may
 /// be absent ends with `?`.
-type Names = BTreeMap<String, Vec<String>>;
+pub(super) type Names = BTreeMap<String, Vec<String>>;
 
 /// One type's stored names, and the types of its fields.
 #[derive(Default)]
@@ -112,7 +112,7 @@ impl Shape {
 }
 
 /// Returns the options of `#[serde(…)]`, each with its text if it has one.
-fn serde_options(attributes: &[Attribute]) -> BTreeMap<String, String> {
+pub(super) fn serde_options(attributes: &[Attribute]) -> BTreeMap<String, String> {
     let mut options = BTreeMap::new();
     for attribute in attributes.iter().filter(|it| it.path().is_ident("serde")) {
         let parsed = attribute.parse_nested_meta(|option| {
@@ -234,16 +234,21 @@ fn differences(list: &str, stored: &Names) -> Vec<String> {
     faults
 }
 
-fn split_line(line: &str) -> Option<(&str, Vec<&str>)> {
+pub(super) fn split_line(line: &str) -> Option<(&str, Vec<&str>)> {
     line.split_once(": ").map(|(owner, names)| (owner, names.split(' ').collect()))
+}
+
+/// Returns the names in all tagged values of the ledger.
+pub(super) fn tagged_names() -> Names {
+    let mut files = sources(&["src/ledger/"]);
+    files.sort_by_key(|file| file.is_in(&[FROZEN]));
+    let roots: Vec<&str> = ROOTS.iter().flat_map(|(_, types)| *types).copied().collect();
+    stored_names(&shapes(files), &roots)
 }
 
 #[test]
 fn every_tagged_name_is_listed_and_every_listed_name_is_kept() {
-    let mut files = sources(&["src/ledger/"]);
-    files.sort_by_key(|file| file.is_in(&[FROZEN]));
-    let roots: Vec<&str> = ROOTS.iter().flat_map(|(_, types)| *types).copied().collect();
-    assert_none(differences(&read(LIST), &stored_names(&shapes(files), &roots)));
+    assert_none(differences(&read(LIST), &tagged_names()));
 }
 
 #[test]

@@ -25,6 +25,9 @@ macro_rules! rules {
         const VERSIONS: &[SchemaVersion] = &[$(SchemaVersion($version),)+];
 
         impl Rule {
+            #[cfg(test)]
+            pub(crate) const ALL: &[Rule] = &[$($(Rule::$rule,)+)+];
+
             /// Returns the first version with this rule.
             #[inline]
             pub const fn since(self) -> SchemaVersion {
@@ -201,6 +204,10 @@ impl Ledger {
     /// Returns whether this shard has switched to a rule. It never switches back.
     #[inline]
     pub fn follows(&self, rule: Rule) -> bool {
+        #[cfg(test)]
+        if let Some(is_followed) = crate::tests::recorded::forced(rule) {
+            return is_followed;
+        }
         self.has_rules_of(rule.since())
     }
 

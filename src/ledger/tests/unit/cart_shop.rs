@@ -171,8 +171,8 @@ pub(super) struct TestShop(pub(super) [Ledger; 2]);
 
 impl TestShop {
     pub(super) fn new(total: u64, definition: &Definition) -> TestShop {
-        let mut shop = TestShop([0, 1].map(|shard| Ledger::new(ShardId(shard), two_shards())));
-        shop.0.iter_mut().for_each(Ledger::start_tracking_revisions);
+        let ledger = |shard| kit::ledger_of(ShardId(shard), &two_shards(), SchemaVersion::FIFTH);
+        let mut shop = TestShop([0, 1].map(ledger));
         for number in [TICKET, PARKING, SHIRT] {
             shop.send(create(number, total, definition.clone()));
         }

@@ -23,6 +23,8 @@ mod restored;
 #[cfg(test)]
 mod rows;
 #[cfg(test)]
+mod rule_changes;
+#[cfg(test)]
 mod shipping;
 #[cfg(test)]
 mod shop;
