@@ -12,6 +12,7 @@ mod billing;
 mod changes;
 mod doors;
 mod history;
+mod killed;
 pub(crate) mod orders;
 mod pools;
 mod regions;
