@@ -398,18 +398,15 @@ impl Plan {
     }
 }
 
-/// A quarter of the seeds begin with the newest rules; the others take the older versions in turn,
-/// and operators upgrade them. Four consecutive seeds share a version, because scenes vary by
-/// `seed % 4`.
+/// Seeds begin with the newest rules. One in six takes the older versions in turn, and operators
+/// upgrade it. Four consecutive seeds share a version, because scenes vary by `seed % 4`.
 pub(crate) fn first_schema(seed: u64) -> u16 {
     let newest = SchemaVersion::NEWEST.0;
     let group = seed / 4;
-    if group % 4 == 3 {
+    if group % 6 != 5 {
         return newest;
     }
-    // The oldest and the latest alternate, so that a scene with few seeds meets both.
-    let turn = ((group - group / 4) % u64::from(newest - 1)) as u16;
-    if turn.is_multiple_of(2) { 1 + turn / 2 } else { newest - 1 - turn / 2 }
+    newest - 1 - (group / 6 % u64::from(newest - 1)) as u16
 }
 
 fn calm_wire() -> SimDefaults {

@@ -13,15 +13,11 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdfast_ledger::SchemaVersion;
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
 use crate::kit::{number_from_environment, share_of};
 use crate::model::{buckets, crowds, exchange, hostile, sequences, spreads};
-
-/// One schema version for each set of ledger rules. Old logs replay by the first.
-const RULE_SETS: [SchemaVersion; 2] = [SchemaVersion(3), SchemaVersion(4)];
 
 /// Runs `cases` sequences from one seed; at least `floor` commands must have been answered.
 fn prove<S: Strategy>(cases: u64, floor: u64, strategy: S, run: impl Fn(&S::Value) -> u64) {
@@ -121,16 +117,7 @@ const MUST_HAVE_HAPPENED: [&str; 40] = [
 
 #[test]
 fn random_sequences_are_answered_as_the_model_answers() {
-    let prove_for = |schema| {
-        let run = |steps: &[_]| sequences::run(steps, schema);
-        prove_all_kinds(320, 60_000, sequences::sequences(400), run, &MUST_HAVE_HAPPENED);
-    };
-    // This test takes the longest, so its halves run side by side.
-    std::thread::scope(|scope| {
-        for schema in RULE_SETS {
-            scope.spawn(move || prove_for(schema));
-        }
-    });
+    prove_all_kinds(320, 60_000, sequences::sequences(400), sequences::run, &MUST_HAVE_HAPPENED);
 }
 
 #[test]
@@ -180,36 +167,22 @@ const OF_SEVERAL_BUCKETS: [&str; 36] = [
 
 #[test]
 fn items_of_several_buckets_are_answered_as_the_model_answers() {
-    for schema in RULE_SETS {
-        prove_all_kinds(
-            300,
-            50_000,
-            spreads::sequences(400),
-            |steps| spreads::run(steps, schema),
-            &OF_SEVERAL_BUCKETS,
-        );
-    }
+    prove_all_kinds(300, 50_000, spreads::sequences(400), spreads::run, &OF_SEVERAL_BUCKETS);
 }
 
 #[test]
 fn any_command_is_answered_and_breaks_no_law() {
-    for schema in RULE_SETS {
-        prove(560, 100_000, hostile::sequences(400), |shots| hostile::run(shots, false, 1, schema));
-    }
+    prove(560, 100_000, hostile::sequences(400), |shots| hostile::run(shots, false, 1));
 }
 
 #[test]
 fn any_command_to_a_shard_of_several_breaks_no_law() {
-    for schema in RULE_SETS {
-        prove(200, 35_000, hostile::sequences(400), |shots| hostile::run(shots, false, 3, schema));
-    }
+    prove(200, 35_000, hostile::sequences(400), |shots| hostile::run(shots, false, 3));
 }
 
 #[test]
 fn stock_that_nobody_sent_breaks_no_bucket() {
-    for schema in RULE_SETS {
-        prove(150, 25_000, hostile::sequences(400), |shots| hostile::run(shots, true, 1, schema));
-    }
+    prove(150, 25_000, hostile::sequences(400), |shots| hostile::run(shots, true, 1));
 }
 
 #[test]

@@ -21,7 +21,7 @@ impl Halves {
     fn new() -> Halves {
         let name = ItemName { tenant: "t".into(), item: "x".into() };
         let shard = ShardId(1 - home_shard(name.borrowed(), 2).0);
-        let ledger = Ledger::new(shard, kit::settings(2));
+        let ledger = kit::ledger_of(shard, &kit::settings(2), SchemaVersion::NEWEST);
         Halves { shard, ledger, name }
     }
 

@@ -27,7 +27,7 @@ impl Crowd {
             ..kit::settings(1)
         };
         let name = ItemName { tenant: "t".into(), item: "x".into() };
-        let ledger = Ledger::new(SHARD, settings.clone());
+        let ledger = kit::ledger_of(SHARD, &settings, SchemaVersion::NEWEST);
         let mut crowd = Crowd { settings, ledger, name };
         let define = Command::Define(Define {
             name: crowd.name.clone(),

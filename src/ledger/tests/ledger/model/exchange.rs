@@ -73,7 +73,7 @@ impl Exchange {
         let name = ItemName { tenant: "t".into(), item: "x".into() };
         let home = home_shard(name.borrowed(), 2);
         let ids = [home, ShardId(1 - home.0)];
-        let shards = ids.map(|id| (id, Ledger::new(id, settings.clone())));
+        let shards = ids.map(|id| (id, kit::ledger_of(id, &settings, SchemaVersion::NEWEST)));
         let mut exchange = Exchange {
             settings,
             shards,

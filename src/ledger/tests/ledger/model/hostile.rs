@@ -303,11 +303,11 @@ fn aim(command: &mut Command, guess: &Guess, holds: &[HoldId]) {
 /// Runs one sequence on shard 0 of `shards`, and returns the number of answered commands. `forged`
 /// adds accepts of units that were never sent. These create units, so only each bucket's own sums
 /// are checked then.
-pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersion) -> u64 {
+pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16) -> u64 {
     let shard = ShardId(0);
     let settings = Settings { sweep_max: 1, ..kit::settings(shards) };
-    let mut ledger = kit::ledger_of(shard, &settings, schema);
-    let mut never_loaded = kit::ledger_of(shard, &settings, schema);
+    let mut ledger = kit::ledger_of(shard, &settings, SchemaVersion::NEWEST);
+    let mut never_loaded = kit::ledger_of(shard, &settings, SchemaVersion::NEWEST);
     let (mut holds, mut names) = (Vec::new(), Vec::<ItemName>::new());
     for (at, shot) in shots.iter().enumerate() {
         let mut command = shot.command.clone();
@@ -359,7 +359,7 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
 pub(crate) fn break_a_law_and_resume() {
     let shard = ShardId(0);
     let settings = kit::settings(1);
-    let mut ledger = Ledger::new(shard, settings.clone());
+    let mut ledger = kit::ledger_of(shard, &settings, SchemaVersion::NEWEST);
     let name = ItemName { tenant: "t".into(), item: "x".into() };
     let definition = Definition::default();
     let to = BucketRef { home: shard, item: ItemNumber(1), bucket: BucketId(0) };

@@ -55,7 +55,6 @@ struct Item {
 /// The model's complete history, in order.
 #[derive(Default)]
 pub(crate) struct Model {
-    is_version_4: bool,
     now: u64,
     items: Vec<Item>,
     holds: Vec<Hold>,

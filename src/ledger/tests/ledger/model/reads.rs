@@ -97,12 +97,11 @@ impl Model {
         let field = if verb == "extend" { "ttl_ms" } else { "quantity" };
         match known {
             Some((.., before, default))
-                if self.is_version_4 && before.unwrap_or(*default) == given.unwrap_or(*default) =>
+                if before.unwrap_or(*default) == given.unwrap_or(*default) =>
             {
                 Ok(true)
             }
-            Some((.., before, _)) if *before != given => no(&format!("key-reused field={field}")),
-            Some(_) => Ok(true),
+            Some(_) => no(&format!("key-reused field={field}")),
             None => Ok(false),
         }
     }

@@ -64,14 +64,14 @@ fn names() -> [ItemName; 3] {
 }
 
 /// Runs one sequence and returns how many answers of each kind were given.
-pub(crate) fn run(steps: &[Step], schema: SchemaVersion) -> Tally {
+pub(crate) fn run(steps: &[Step]) -> Tally {
     let sweep_max = steps.first().map_or(1, |step| u32::from(step.wait % 4));
     let settings = Settings { sweep_max, slots: 3, ..kit::settings(1) };
     let mut world = World {
-        first: kit::ledger_of(SHARD, &settings, schema),
-        second: kit::ledger_of(SHARD, &settings, schema),
+        first: kit::ledger_of(SHARD, &settings, SchemaVersion::NEWEST),
+        second: kit::ledger_of(SHARD, &settings, SchemaVersion::NEWEST),
         settings,
-        model: Model { is_version_4: schema >= SchemaVersion(4), ..Model::default() },
+        model: Model::default(),
         past: Vec::new(),
         made: BTreeMap::new(),
         stores: [Store::new(), Store::new()],
@@ -139,15 +139,10 @@ impl World {
             lifetime_ms_max: 60_000 + 1_000 * u64::from(pick[0] % 2),
         };
         let stock = self.model.stock(&name);
-        let drawn = [None, None, Some(3), Some(8)][usize::from(pick[1] % 4)];
-        let (limit, total) = match stock {
-            Some(stock) => {
-                // The model knows only the current limit, which `reacquire` ignored before.
-                let kept = self.model.buyer(&name, (true, "")).0;
-                let limit = if self.model.is_version_4 { drawn } else { kept };
-                (limit, [None, Some(stock.3), Some(stock.3 + 1)][usize::from(pick[2] % 3)])
-            }
-            None => (drawn, Some(3 + u64::from(pick[2] % 8))),
+        let limit = [None, None, Some(3), Some(8)][usize::from(pick[1] % 4)];
+        let total = match stock {
+            Some(stock) => [None, Some(stock.3), Some(stock.3 + 1)][usize::from(pick[2] % 3)],
+            None => Some(3 + u64::from(pick[2] % 8)),
         };
         let definition = Definition { rules, limit_per_buyer: limit, ..Definition::default() };
         Define { name, total, regions: BTreeMap::new(), definition, if_revision: None }

@@ -49,7 +49,6 @@ enum Message {
 }
 
 struct World {
-    schema: SchemaVersion,
     settings: Settings,
     name: ItemName,
     home: u16,
@@ -65,14 +64,14 @@ struct World {
 }
 
 /// Runs one sequence and returns how often each kind of answer was given.
-pub(crate) fn run(steps: &[Turn], schema: SchemaVersion) -> BTreeMap<String, u64> {
+pub(crate) fn run(steps: &[Turn]) -> BTreeMap<String, u64> {
     let settings = Settings { sweep_max: 4, ..kit::settings(SHARDS as u16) };
     let name = ItemName { tenant: "t".into(), item: "x".into() };
     let home = home_shard(name.borrowed(), SHARDS as u16).0;
     let shard = |at: usize| ShardId((home + at as u16) % SHARDS as u16);
-    let shards = (0..SHARDS).map(|at| kit::ledger_of(shard(at), &settings, schema)).collect();
+    let shards =
+        (0..SHARDS).map(|at| kit::ledger_of(shard(at), &settings, SchemaVersion::NEWEST)).collect();
     let mut world = World {
-        schema,
         settings,
         name,
         home,
@@ -162,7 +161,7 @@ impl World {
         let bucket = |(shard, region)| Bucket { shard, region, ..Bucket::default() };
         let mut buckets: Vec<Bucket> = [(0, 0), (1, 0), (2, 1)].map(bucket).into();
         (buckets[0].open, buckets[0].available, buckets[0].floor) = (true, TOTAL as i64, 4);
-        let predecessor = self.model.lives.last().filter(|_| self.schema >= SchemaVersion(4));
+        let predecessor = self.model.lives.last();
         let revision = predecessor.map_or(1, |life| life.revision + 1);
         self.model.lives.push(Life {
             total: TOTAL as i64,
