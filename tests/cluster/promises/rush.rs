@@ -12,7 +12,8 @@ use tokio::task::JoinSet;
 use crate::harness::{Answer, Caller, Fleet, Lost, Metrics, Plan, SOON, Sent, holdfast, wait_for};
 
 /// Few callers overload a node, because each order has the most lines. With fewer, a quick machine
-/// serves nearly all within half of their deadline.
+/// serves nearly all within half of their deadline. With 450, a slow one would count them as a
+/// crowd, and ignore their connections instead of shedding their orders.
 const CALLERS: usize = 400;
 const LINES: usize = 100;
 const DEADLINE: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@
 //! wait in the backlog, whose age the door counts as a delay.
 //!
 //! The size of a crowd depends on the node: on a slow one, a few hundred callers make the turns so
-//! long that no answer arrives in time. So long turns count as a crowd too.
+//! long that no answer arrives in time. So a smaller number counts as a crowd while turns are long.
 
 #[cfg(test)]
 mod tests;
@@ -28,7 +28,10 @@ use crate::runtime::{self, time_between};
 
 /// The open connections from which the callers count as a crowd, before any turn shows it.
 const CROWD_MIN: usize = 800;
-/// The length of a turn from which they do. A call needs several turns for its answer.
+/// The same while turns are long. Fewer callers limit their own attempts, and are better served by
+/// a 503 than by an ignored connection.
+const SLOW_CROWD_MIN: usize = 450;
+/// The length of such a turn. A call needs several turns for its answer.
 const CROWDED_TURN_MIN: Duration = Duration::from_millis(100);
 /// The plain connections that a turn allows.
 const PER_TURN: i32 = 8;
@@ -100,8 +103,9 @@ impl<'a> PacedListener<'a> {
 
     /// A short backlog hides the crowd, so it counts as one until the overload ends.
     fn has_crowd(&self) -> bool {
-        self.connections.open() >= CROWD_MIN
-            || self.door.last_turn() >= CROWDED_TURN_MIN
+        let open = self.connections.open();
+        open >= CROWD_MIN
+            || (open >= SLOW_CROWD_MIN && self.door.last_turn() >= CROWDED_TURN_MIN)
             || self.connections.backlog().is_short()
     }
 

@@ -19,7 +19,11 @@ fn listener<'a>(door: &'a Door, connections: &'a Connections, has_tls: bool) -> 
 }
 
 fn crowd(connections: &Connections) -> impl Sized {
-    Vec::from_fn(CROWD_MIN, |_| connections.admit(usize::MAX, Ipv4Addr::LOCALHOST.into()))
+    callers(connections, CROWD_MIN)
+}
+
+fn callers(connections: &Connections, count: usize) -> impl Sized {
+    Vec::from_fn(count, |_| connections.admit(usize::MAX, Ipv4Addr::LOCALHOST.into()))
 }
 
 /// Returns `None` if the kernel ignores the attempt, which it would repeat only after a second.
@@ -98,12 +102,16 @@ async fn turn_takes_few_connections_of_a_crowd_and_fewest_beside_a_line() {
 
 /// Slow nodes with 500 callers each accepted all of them, and answered none in time for 12 s.
 #[tokio::test]
-async fn few_callers_are_a_crowd_if_they_make_the_turns_long() {
+async fn fewer_callers_are_a_crowd_if_they_make_the_turns_long() {
     let connections = Connections::default();
     let door = Door::new(connections.doors());
     let mut listener = listener(&door, &connections, false);
+    let _few = callers(&connections, SLOW_CROWD_MIN - 1);
+    door.report_turn(CROWDED_TURN_MIN);
+    assert_eq!(turns_for(&mut listener, 32), 0, "too few callers");
+    let _one_more = callers(&connections, 1);
     door.report_turn(CROWDED_TURN_MIN / 2);
-    assert_eq!(turns_for(&mut listener, 32), 0);
+    assert_eq!(turns_for(&mut listener, 32), 0, "short turns");
     door.report_turn(CROWDED_TURN_MIN);
     assert_eq!(turns_for(&mut listener, 32), 4);
     assert_eq!(connections_that_can_wait(&mut listener), BURST, "a stall is no overload");
