@@ -39,7 +39,8 @@ fn unless_ignored(sent: Sent) -> Option<Answer> {
     }
 }
 
-/// Callers who order without a pause. Every other one opens a new connection for each order.
+/// Callers who order without a pause, and open a new connection after each order that is shed.
+/// They close none themselves, because the node would count it as open for another turn.
 struct Crowd {
     has_left: Arc<AtomicBool>,
     granted: Arc<AtomicU64>,
@@ -58,9 +59,6 @@ impl Crowd {
             crowd.callers.spawn(async move {
                 let mut shed = Vec::new();
                 for attempt in (0..).take_while(|_| !has_left.load(Relaxed)) {
-                    if number % 2 == 0 {
-                        caller = Caller::new(caller.at);
-                    }
                     let key = format!("crowd-{number}-{attempt}");
                     let body = order(&key, LINES);
                     let answer = caller.post_within("/v1/orders", &key, &body, DEADLINE).await;
