@@ -147,6 +147,12 @@ fn place(buyer: &str, key: &str, quantity: u64) -> Command {
     Command::Place(kit::place(name(), Some(buyer), key, quantity))
 }
 
+/// Marks a placement as the record of a sale that a lost log had granted.
+fn paid(mut place: Place) -> Place {
+    place.options.paid = true;
+    place
+}
+
 fn confirm(hold: HoldId, key: &str, quantity: Option<u64>, reacquire: bool) -> Command {
     let (tenant, key) = ("t".into(), key.into());
     Command::Confirm(Confirm {

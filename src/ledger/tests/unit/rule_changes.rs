@@ -32,11 +32,6 @@ fn set_mode(name: ItemName, mode: Mode) -> Command {
     Command::SetMode(SetMode { name, mode })
 }
 
-fn paid(mut place: Place) -> Place {
-    place.options.paid = true;
-    place
-}
-
 fn exchange_of(hold: HoldId, mut place: Place) -> Place {
     let returned =
         ReturnedUnits { hold, quantity: 1, units: None, write_off: false, after_shipment: false };

@@ -218,11 +218,6 @@ fn exchange_hold(shop: &mut OrderShop, goods: &str) -> Vec<Command> {
     vec![Command::Place(place)]
 }
 
-fn paid(mut place: Place) -> Place {
-    place.options.paid = true;
-    place
-}
-
 fn replace(old: &HoldView, goods: &str) -> Command {
     let seat = if goods == "hall" { format!(":{}", seats(old)) } else { String::new() };
     let mut place = line("ann", &format!("{goods}{seat}"));
