@@ -11,7 +11,7 @@ use crate::runtime::{Instant, time_between};
 /// The shortest standstill. The callers of a shorter one are served within the usual interval.
 const STANDSTILL_MIN: Duration = Duration::from_secs(1);
 /// The time for catching up. It includes an election, and the retries of the callers who waited.
-const CATCH_UP_TIME: Duration = Duration::from_secs(4);
+const CATCH_UP_TIME: Duration = Duration::from_secs(6);
 /// The least time between two excused standstills. A node with more of them must shed.
 const EXCUSE_INTERVAL: Duration = Duration::from_secs(30);
 

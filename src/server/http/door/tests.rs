@@ -175,9 +175,9 @@ fn queue_after_a_standstill_is_no_overload_unless_it_lasts_or_the_standstills_re
         };
         let began = runtime::now();
         assert_eq!(seconds_until_overload(began, SECOND / 2), Some(0));
-        assert_eq!(seconds_until_overload(began + SECOND, 2 * SECOND), Some(3));
+        assert_eq!(seconds_until_overload(began + SECOND, 2 * SECOND), Some(5));
         assert_eq!(seconds_until_overload(began + 3 * SECOND, 6 * SECOND), Some(0));
-        assert_eq!(seconds_until_overload(began + 9 * SECOND, 30 * SECOND), Some(3));
+        assert_eq!(seconds_until_overload(began + 9 * SECOND, 30 * SECOND), Some(5));
     });
 }
 
