@@ -52,7 +52,7 @@ deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE 
 	packaging/deb/build "$(PACKED)" target/deb
 
 ##@ Check a change
-.PHONY: verify test fmt lint fix tidy api docs
+.PHONY: verify test fmt lint fix tidy docs
 
 verify: fmt lint test-all docs ## every check that a commit must pass
 
@@ -64,7 +64,7 @@ fmt: ## check the formatting
 
 lint: ## clippy, for the real and for the simulated build
 	$(CARGO) clippy --workspace --features holdfast/drills --all-targets -- -D warnings
-	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
+	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation -- -D warnings
 
 fix: ## format, and repair what clippy can
 	$(CARGO) fmt --all
@@ -73,9 +73,6 @@ fix: ## format, and repair what clippy can
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast-tidy
-
-api: ## compile a program that uses the whole public API of 0.1.0; part of `make test-more`
-	$(CARGO) test --workspace --test api
 
 docs: ## build the API documentation; warnings are errors
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items

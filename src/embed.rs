@@ -21,7 +21,8 @@
 
 #[doc(inline)]
 pub use holdfast_server::config::keys::*;
-use holdfast_server::node::{Node, NodeError};
+#[doc(inline)]
+pub use holdfast_server::node::{Node, NodeError};
 
 /// Checks `config` and starts a node on its own threads. Must be called on a tokio runtime, which
 /// then serves the peer port and runs phase changes.
@@ -34,5 +35,5 @@ use holdfast_server::node::{Node, NodeError};
 /// [`NodeError`], whose message names the remedy, or each rule that `config` breaks.
 pub async fn start(config: NodeConfig) -> Result<Node, NodeError> {
     config.validate().map_err(|error| NodeError::Mismatch(error.to_string()))?;
-    Node::start_with(config).await
+    Node::start(config).await
 }

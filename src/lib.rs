@@ -33,9 +33,8 @@
 //!
 //! # Other modules
 //!
-//! [`cli`] runs the command line. [`embed`] starts a node inside another program. The other modules
-//! are the released interface of the engine: they keep working, but do not follow its new
-//! features. The crates of the engine, and the hidden module `server`, promise nothing.
+//! [`cli`] runs the command line, and [`embed`] starts a node inside another program. The crates of
+//! the engine promise nothing.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
@@ -54,18 +53,5 @@ pub mod cli {
     }
 }
 
-/// The engine, for the project's own tests.
-#[doc(hidden)]
-pub mod server {
-    pub use holdfast_ledger::format::codec;
-    pub use holdfast_ledger::{self as ledger, planted};
-    pub use holdfast_server::*;
-}
-
 #[doc(inline)]
 pub use holdfast_client::{api, client};
-#[doc(inline)]
-pub use holdfast_server::compat::{
-    access, clock, codec, config, duties, feed, http, ledger, membership, node, offline, peer,
-    planted, printable, raft, routing, runtime, service, shard, steward, storage, transfer,
-};

@@ -98,7 +98,6 @@ pub enum Answer {
 
 /// The details of a new hold that are not already in the command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Placed {
     /// The id.
     pub id: HoldId,
@@ -108,7 +107,6 @@ pub struct Placed {
 
 /// The terms shared by holds that one entry placed with the same lifetime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct HoldTerms {
     /// The region's name.
     pub region: Arc<str>,
@@ -124,7 +122,6 @@ pub struct HoldTerms {
 
 impl Placed {
     /// Builds the full view of the hold from the placement that created it.
-    #[doc(hidden)]
     pub fn expand(&self, place: PlaceRef<'_>) -> HoldView {
         let terms = &*self.terms;
         HoldView {

@@ -21,33 +21,26 @@ macro_rules! number {
 
 number! {
     /// One Raft group: its log, its leader, its ledger. Counted from 0.
-    // Released: its public shape is fixed.
     ShardId(u16)
 
     /// One process of the cluster. Given out by the cluster, never reused. Counted from 1.
-    // Released: its public shape is fixed.
     NodeId(u64)
 
     /// The internal id of an item, from 1. The home shard assigns it and never reuses it, so a
     /// recreated item has a new number.
-    // Released: its public shape is fixed.
     ItemNumber(u64)
 
     /// The number of a bucket within its item, counted from 0 and never reused. Bucket 0 lives on
     /// the home shard permanently.
-    // Released: its public shape is fixed.
     BucketId(u16)
 
     /// The position of a region in its item's list, counted from 0 and never reused.
-    // Released: its public shape is fixed.
     RegionOrdinal(u16)
 
     /// An index of the Raft log.
-    // Released: its public shape is fixed.
     LogIndex(u64)
 
     /// Milliseconds since 1970-01-01T00:00:00Z.
-    // Released: its public shape is fixed.
     UnixMs(u64)
 }
 
@@ -59,7 +52,6 @@ pub const QUANTITY_MAX: u64 = (1 << 53) - 1;
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-// Released: its public shape is fixed.
 pub struct LeaderId {
     /// The Raft term.
     pub term: u64,
@@ -75,7 +67,6 @@ impl fmt::Display for LeaderId {
 
 /// The position of an answer in a shard's log; printed `shard:term.node:index`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct CommitPoint {
     /// The shard.
     pub shard: ShardId,
@@ -93,7 +84,6 @@ impl fmt::Display for CommitPoint {
 
 /// An item as its callers name it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct ItemName {
     /// The tenant, 1–128 bytes of printable ASCII without `/`.
     pub tenant: String,
@@ -103,7 +93,6 @@ pub struct ItemName {
 
 /// An [`ItemName`] that borrows its strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct NameRef<'a> {
     /// See [`ItemName::tenant`].
     pub tenant: &'a str,
@@ -141,7 +130,6 @@ impl fmt::Display for ItemName {
 #[derive(
     Default, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-// Released: its public shape is fixed.
 pub struct BucketRef {
     /// The item's home shard.
     pub home: ShardId,
@@ -151,7 +139,6 @@ pub struct BucketRef {
     pub bucket: BucketId,
 }
 
-#[doc(hidden)]
 impl BucketRef {
     /// Returns the bucket's item.
     #[inline]
@@ -164,7 +151,6 @@ impl BucketRef {
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-// Released: its public shape is fixed.
 pub struct ItemRef {
     /// The item's home shard.
     pub home: ShardId,

@@ -15,7 +15,6 @@
 //! | `entry/` | applying a log entry |
 //! | `query/` | reads |
 //! | `events/` | the changes that an entry makes, for consumers |
-//! | `compat/` | the released functions, on the old formats |
 //! | `compact/` | containers that keep an item small |
 //! | `planted/` | the deliberate bugs of all crates |
 //!
@@ -39,7 +38,6 @@ pub mod cluster;
 mod collect;
 mod command;
 mod compact;
-pub mod compat;
 mod context;
 mod entry;
 pub mod events;
@@ -133,7 +131,6 @@ pub const IS_DEV_PROFILE: bool = cfg!(dev_profile);
 
 /// Settings that are fixed at the cluster's creation and equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Settings {
     /// How many shards the cluster has.
     pub shards: u16,
@@ -155,7 +152,6 @@ pub struct Settings {
 /// Invariants: `names` has every item that is not deleted; every bucket's item is in `items`;
 /// derived state (indexes, sums, deadlines, digest) agrees with the records.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct Ledger {
     items: ItemMap<StoredItem>,
     names: ItemNames,
@@ -214,7 +210,6 @@ impl From<Checked<Demand>> for Precheck {
 
 /// The stock that a command would take. The gate compares it with the commands in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-// Released: its public shape is fixed.
 pub struct Demand {
     /// The bucket that supplies the units; `None` if the command takes none.
     pub bucket: Option<BucketRef>,
@@ -229,12 +224,10 @@ pub struct Demand {
 
 /// A page's stable name. Ordered, opaque, ≤ 64 bytes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-// Released: its public shape is fixed.
 pub struct PageKey(pub Vec<u8>);
 
 /// One of the two databases that checkpoints are written to in turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Turn {
     /// The first database.
     A,
@@ -245,7 +238,6 @@ pub enum Turn {
 /// The pages are damaged or inconsistent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot load the ledger from its pages: {0}")]
-// Released: its public shape is fixed.
 pub struct LoadError(pub String);
 
 impl Ledger {
@@ -301,7 +293,6 @@ impl Ledger {
 
     /// Adds `units` to an item's first local bucket without accounting for them. Tests use this to
     /// break conservation, which no command can.
-    #[doc(hidden)]
     pub fn corrupt_for_test(&mut self, name: &ItemName, units: u64) {
         let Some(key) = self.names.get(name) else { return };
         let Some(bucket) = self.buckets_of(*key).next().map(|bucket| bucket.key) else { return };
@@ -324,7 +315,6 @@ impl Ledger {
 
 /// Counts for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Figures {
     /// Items that exist.
     pub items: u64,

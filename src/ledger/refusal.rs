@@ -338,7 +338,6 @@ pub struct Throttled {
 
 /// A multi-step change of an item. At most one runs per item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Operation {
     /// The total is being lowered.
     Lowering,
@@ -348,7 +347,6 @@ pub enum Operation {
 
 /// The reason why an item or a shard is paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum PauseReason {
     /// The shard has no fresh quorum.
     QuorumLost,

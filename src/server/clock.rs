@@ -12,7 +12,6 @@ use holdfast_ledger::UnixMs;
 
 /// The system's wall clock, with an optional offset for tests.
 #[derive(Clone, Debug, Default)]
-// Released: its public shape is fixed.
 pub struct WallClock {
     /// Added to the system clock, or to virtual time in the simulator.
     offset_ms: Option<Arc<AtomicI64>>,

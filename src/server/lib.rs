@@ -1,5 +1,5 @@
 //! The engine: everything that runs inside a node. This crate promises nothing and may change in
-//! any release: programs use `holdfast`, which exports [`compat`].
+//! any release: programs use `holdfast`.
 //!
 //! A node is a ledger with adapters around it: Raft orders the commands, the write-ahead log stores
 //! that order, and sled stores the ledger's pages. A request runs from [`http`] through
@@ -13,7 +13,6 @@
 pub mod access;
 pub mod backup;
 pub mod clock;
-pub mod compat;
 pub mod config;
 pub mod duties;
 pub mod feed;

@@ -207,7 +207,7 @@ async fn nobody_slips_past_the_draw_at_the_moment_of_the_opening() {
     let mut caller = fleet.caller(1);
     for _ in 0..5 {
         let soon =
-            holdfast::api::Timestamp(holdfast::server::clock::WallClock::system().now().0 + 100);
+            holdfast::api::Timestamp(holdfast_server::clock::WallClock::system().now().0 + 100);
         let rules = json!({"sale": {"opens_at": soon}, "draw": {"source": "dice"}});
         call("", "PUT /v1/items/ticket").json(rules).gets(200, &fleet, 1).await;
         let first = loop {

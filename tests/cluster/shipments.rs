@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast::server::ledger::{NameRef, ShardId, home_shard};
+use holdfast_ledger::{NameRef, ShardId, home_shard};
 use serde_json::{Value, json};
 
 use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::config::NodeConfig;
-use holdfast::server::ledger::{Answer, Command, Define, Definition, ItemName};
-use holdfast::server::node::{NodeController, NodeHandle};
-use holdfast::server::service::NodeApi;
-use holdfast::server::shard::{Consistency, Hop, Outcome, Request};
-use holdfast::server::storage::RealDisk;
+use holdfast_ledger::{Answer, Command, Define, Definition, ItemName};
+use holdfast_server::config::NodeConfig;
+use holdfast_server::node::{NodeController, NodeHandle};
+use holdfast_server::service::NodeApi;
+use holdfast_server::shard::{Consistency, Hop, Outcome, Request};
+use holdfast_server::storage::RealDisk;
 
 use crate::backend::kit;
 use crate::campaign::{MEMORY, TURN};
@@ -41,7 +41,7 @@ async fn cost(node: &NodeHandle, numbers: Range<usize>, command: fn(usize) -> Co
     let before = MEMORY.current_usage();
     let request = |number| Request {
         statement: command(number).into(),
-        deadline: holdfast::server::runtime::now() + Duration::from_secs(30),
+        deadline: holdfast_server::runtime::now() + Duration::from_secs(30),
         consistency: Consistency::Leader,
         hop: Hop::Forward,
     };
@@ -72,7 +72,7 @@ fn item_costs_a_node_at_most_a_kilobyte_and_its_first_holds_less() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let parts = parts(Arc::new(RealDisk), &Arc::default());
-        let node = NodeController::open_with(config, parts, spawner()).await.expect("it opens");
+        let node = NodeController::open(config, parts, spawner()).await.expect("it opens");
         let node = NodeHandle(node);
         node.begin(vec![adopt(&node, "c1", 1).await]).await.expect("it begins");
         // The first half fills the node's buffers. In the second, every table doubles once.

@@ -1,7 +1,7 @@
 //! Equal counts, `only_free`, the audit's losses and deficits, alone and in batches.
 
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::shard::Outcome;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::shard::Outcome;
 use serde_json::{Value, json};
 
 use crate::backend::{JSON, Read, Shop};

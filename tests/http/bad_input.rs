@@ -470,7 +470,7 @@ async fn a_body_above_the_limit_is_413_and_depth_is_400() {
 #[tokio::test]
 async fn a_body_that_does_not_come_is_408_and_a_broken_one_400() {
     let body_timeout = std::time::Duration::from_millis(20);
-    let shop = Shop::with(holdfast::server::http::Limits { body_timeout, ..Default::default() });
+    let shop = Shop::with(holdfast_server::http::Limits { body_timeout, ..Default::default() });
     shop.put("shirt", r#"{"total":9}"#).await;
     let request = || {
         Request::builder()
@@ -579,9 +579,8 @@ async fn node_comes_from_an_address_that_others_can_reach() {
 async fn every_call_that_needs_a_key_says_so_and_no_other_asks_for_one() {
     let shop = Shop::selling("shirt", 10).await;
     let id = shop.placed("shirt", "k", r#"{"quantity":1,"buyer":"b"}"#).await;
-    let document: serde_json::Value =
-        serde_json::from_str(&holdfast::server::http::document_json())
-            .expect("the document is JSON");
+    let document: serde_json::Value = serde_json::from_str(&holdfast_server::http::document_json())
+        .expect("the document is JSON");
     let mut tried = Vec::new();
     for (path, operations) in document["paths"].as_object().expect("paths") {
         for (method, operation) in operations.as_object().expect("operations") {

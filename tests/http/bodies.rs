@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use holdfast::api;
-use holdfast::server::http::document_json;
+use holdfast_server::http::document_json;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

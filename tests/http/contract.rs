@@ -8,8 +8,8 @@
 
 use crate::backend::{self, JSON, Shop};
 use axum::http::StatusCode;
-use holdfast::server::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion};
-use holdfast::server::shard::{Consistency, Hop, Outcome};
+use holdfast_ledger::{LogIndex, NodeId, PauseReason, SchemaVersion};
+use holdfast_server::shard::{Consistency, Hop, Outcome};
 
 #[tokio::test]
 async fn a_hold_is_placed_extended_confirmed_and_returned() {

@@ -1,7 +1,7 @@
 //! Required buyers, revisions, shortages, the texts of a hold and the list of adjustments.
 
 use holdfast::api::{AdjustmentList, BatchResults};
-use holdfast::server::ledger::SchemaVersion;
+use holdfast_ledger::SchemaVersion;
 use serde_json::{Value, json};
 
 use crate::backend::{JSON, Read, Shop};

@@ -1,7 +1,7 @@
 //! Reads over several items: the stock of named items, and a buyer's holds.
 
 use holdfast::client::path_segment;
-use holdfast::server::shard::{Consistency, Outcome};
+use holdfast_server::shard::{Consistency, Outcome};
 use serde_json::{Value, json};
 
 use crate::backend::{JSON, Shop};

@@ -1,8 +1,8 @@
 //! Names beyond ASCII, plus signs, keys in quotes, and the keys that a void concerns.
 
 use holdfast::client::path_segment;
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::shard::Outcome;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::shard::Outcome;
 use serde_json::{Value, json};
 
 use crate::backend::{Read, Shop};

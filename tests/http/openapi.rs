@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::backend::Shop;
 use axum::http::StatusCode;
-use holdfast::server::http::document_json;
+use holdfast_server::http::document_json;
 use serde_json::Value;
 
 /// `make generated` regenerates the document.

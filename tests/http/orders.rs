@@ -1,6 +1,6 @@
 //! The requests and answers of orders and joint adjustments. The ledger's tests have their rules.
 
-use holdfast::server::shard::Outcome;
+use holdfast_server::shard::Outcome;
 use serde_json::{Value, json};
 
 use crate::after_sale::{has, is_problem};

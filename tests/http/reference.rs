@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
-use holdfast::server::http::Route;
+use holdfast_server::http::Route;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::http::Route as ReleasedRoute;
-use holdfast::server::http::{Route, document_json};
+use holdfast_server::http::{Route, document_json};
 use serde_json::Value;
 
 #[test]
@@ -25,12 +24,4 @@ fn the_document_describes_exactly_the_routes_of_the_server() {
     assert_eq!(described, routes);
     let ids: BTreeSet<_> = described.iter().map(|(_, _, id)| id).collect();
     assert_eq!(ids.len(), described.len(), "each operation has its own id");
-}
-
-#[test]
-fn each_released_route_has_the_path_method_and_operation_id_of_the_server() {
-    let served: Vec<_> = Route::ALL.iter().map(|it| (it.method(), it.path(), it.word())).collect();
-    for route in ReleasedRoute::ALL {
-        assert!(served.contains(&(route.method(), route.path(), route.word())), "{route:?}");
-    }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use holdfast::server::http::{Route, document_json};
+use holdfast_server::http::{Route, document_json};
 use serde_json::{Map, Value, json};
 
 use crate::backend::{JSON, Shop};

@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::backend::LedgerBackend;
-use holdfast::server::http::{
+use holdfast_server::http::{
     Connections, HttpState, Limits, bind, empty_handler_router, listen, router, serve,
 };
 use tokio::sync::oneshot;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use holdfast::server::shard::Outcome;
+use holdfast_server::shard::Outcome;
 use serde_json::{Value, json};
 
 use crate::backend::Shop;

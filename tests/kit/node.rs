@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
-use holdfast::server::ledger::{
+use holdfast_ledger::{
     Answer, Command, CommitPoint, HoldId, LeaderId, Ledger, LinesEnded, LogIndex, NodeId,
     SchemaVersion, Settings, ShardId, UnixMs,
 };
-use holdfast::server::raft::{PackedCommand, packed};
-use holdfast::server::routing::MemberSpec;
-use holdfast::server::service::{Adopt, Adopted, ClockStatus, NodeApi, NodeStatus, SchemaStatus};
-use holdfast::server::shard::{
+use holdfast_server::raft::{PackedCommand, packed};
+use holdfast_server::routing::MemberSpec;
+use holdfast_server::service::{Adopt, Adopted, ClockStatus, NodeApi, NodeStatus, SchemaStatus};
+use holdfast_server::shard::{
     Consistency, Hop, Outcome, Reply, Request, Role, ShardStatus, Statement,
 };
 
@@ -251,7 +251,11 @@ impl NodeApi for LedgerBackend {
         read(&state.ledger, state.ledger.applied());
     }
 
-    fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
+    fn adopt(
+        &self,
+        offer: Adopt,
+        _: holdfast_ledger::HomeRule,
+    ) -> BoxFuture<'static, Result<Adopted, String>> {
         let answer = if offer.node == NodeId(9) {
             Err("This node belongs to another cluster.".to_owned())
         } else {

@@ -1,12 +1,10 @@
 //! The configuration: precedence, bounds, unknown keys, and the files that ship with it.
 //!
-//! Only the released `Config` has public methods for the derived values, so their tests use it.
 //! `make generated` regenerates `config/holdfast.toml`.
 
 use std::path::Path;
 
-use holdfast::config::Config;
-use holdfast::server::config::{
+use holdfast_server::config::{
     ConfigError, ConfigFault, ConfigSource, LogFormat, LogLevel, NodeConfig,
 };
 
@@ -71,7 +69,7 @@ fn bounds(comment: &str) -> Option<(u64, u64)> {
 fn defaults_satisfy_every_rule() {
     NodeConfig::default().validate().expect("the defaults are valid");
     assert_eq!(from_file("").expect("an empty file changes nothing"), NodeConfig::default());
-    assert!(Config::default().http.thread_count() >= 1);
+    assert!(NodeConfig::default().http.thread_count() >= 1);
 }
 
 #[test]
@@ -80,7 +78,7 @@ fn test_configuration_satisfies_every_rule() {
     config.validate().expect("it is valid");
     assert_eq!(config.node.data_dir, Path::new("some/dir"));
     assert_eq!((config.http.listen.port(), config.peer.listen.port()), (0, 0));
-    assert_eq!(Config::for_test("some/dir").http.thread_count(), 1);
+    assert_eq!(NodeConfig::for_test("some/dir").http.thread_count(), 1);
 }
 
 #[test]
@@ -241,11 +239,11 @@ fn text_is_taken_where_it_keeps_its_rule() {
         ("peer.advertise", "n-1.example.com:7201"),
         ("log_output.level", "debug"),
     ]);
-    let config = Config::from_parts(None, [], flags).expect("it is valid");
+    let config = NodeConfig::from_parts(None, [], flags).expect("it is valid");
     assert_eq!(config.http.advertised(), "[::1]:8080");
     assert_eq!(config.peer.advertised(), "n-1.example.com:7201");
     assert_eq!(config.log_output.level, LogLevel::Debug);
-    assert_eq!(Config::default().http.advertised(), "127.0.0.1:7101");
+    assert_eq!(NodeConfig::default().http.advertised(), "127.0.0.1:7101");
 }
 
 #[test]
@@ -370,7 +368,7 @@ fn shipped_cluster_files_make_three_nodes_that_do_not_collide() {
 
 #[test]
 fn finish_lane_is_a_part_of_the_queue() {
-    let batch = Config::default().batch;
+    let batch = NodeConfig::default().batch;
     assert_eq!(batch.finish_lane(), batch.queue_max / 4);
     assert!(batch.finish_lane() > 0 && batch.finish_lane() < batch.queue_max);
 }
@@ -379,7 +377,7 @@ fn finish_lane_is_a_part_of_the_queue() {
 fn environment_of_the_process_holds_only_what_is_ours() {
     // Cargo sets this unrelated variable for every test.
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some());
-    let environment = holdfast::server::config::environment();
+    let environment = holdfast_server::config::environment();
     assert!(environment.iter().all(|(name, _)| name.starts_with("HOLDFAST_")));
 }
 

@@ -1,13 +1,11 @@
-//! A node inside another program obeys the keys that the released `Config` lacks.
+//! A node inside another program obeys its configuration.
 
 #![cfg(not(feature = "sim"))]
 
 use std::net::SocketAddr;
 
 use crate::node_parts::free_address;
-use holdfast::config::Config;
 use holdfast::embed::{self, AccessMode, NodeConfig};
-use holdfast::node::Node;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -66,27 +64,4 @@ async fn embedded_node_refuses_a_value_beyond_its_bounds() {
     let error = embed::start(config).await.expect_err("it does not start").to_string();
     assert!(error.contains("`events.readers_max` to 0"), "{error}");
     assert!(!dir.path().join("data").exists());
-}
-
-#[tokio::test]
-async fn released_configuration_accepts_hosts_and_drops_them() {
-    let dir = TempDir::new().expect("a directory");
-    let config = Config::from_parts(Some(HOSTS), [], flags(&dir)).expect("it is accepted");
-    let address = config.http.listen;
-    let node = Node::start(config).await.expect("it starts");
-    assert_eq!(status(address, "other.example").await, 503);
-    node.shutdown().await;
-}
-
-#[test]
-fn released_configuration_refuses_to_drop_any_other_key() {
-    let error = Config::from_parts(Some("[access]\nmode = \"required\"\n"), [], []);
-    let error = error.expect_err("the node would be open").to_string();
-    assert!(error.contains("`access.mode` to \"required\"; it must be its default"), "{error}");
-}
-
-#[test]
-fn released_configuration_converts_without_loss() {
-    assert_eq!(NodeConfig::from(Config::default()), NodeConfig::default());
-    assert_eq!(NodeConfig::from(Config::for_test("dir")), NodeConfig::for_test("dir"));
 }

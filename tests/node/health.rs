@@ -16,16 +16,16 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
-use holdfast::server::config::NodeConfig;
-use holdfast::server::ledger::{
+use holdfast_ledger::{
     Answer, Command, Define, Definition, Found, HoldId, HoldRules, HoldState, HoldView, ItemName,
     Place, Query,
 };
-use holdfast::server::node::{NodeController, NodeHandle};
-use holdfast::server::runtime::timeout;
-use holdfast::server::service::{NodeApi, NodeStatus};
-use holdfast::server::shard::{Consistency, Hop, Outcome, Request, Role, Statement};
-use holdfast::server::storage::{Disk, DiskFault, RealDisk, SimDisk};
+use holdfast_server::config::NodeConfig;
+use holdfast_server::node::{NodeController, NodeHandle};
+use holdfast_server::runtime::timeout;
+use holdfast_server::service::{NodeApi, NodeStatus};
+use holdfast_server::shard::{Consistency, Hop, Outcome, Request, Role, Statement};
+use holdfast_server::storage::{Disk, DiskFault, RealDisk, SimDisk};
 use tempfile::TempDir;
 
 const EXITS_WITHIN: Duration = Duration::from_secs(60);
@@ -70,7 +70,7 @@ impl Plan {
             (self.tune)(&mut config);
             config.validate().expect("a valid configuration");
             let controller =
-                NodeController::open_with(config, parts, spawner()).await.expect("it opens");
+                NodeController::open(config, parts, spawner()).await.expect("it opens");
             let handle = NodeHandle(controller);
             members.push(adopt(&handle, "c0", node).await);
             nodes.push(TestNode { handle, clock, disk });
@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     async fn ask(&self, node: usize, statement: Statement) -> Outcome {
-        let deadline = holdfast::server::runtime::now() + Duration::from_secs(5);
+        let deadline = holdfast_server::runtime::now() + Duration::from_secs(5);
         let (consistency, hop) = (Consistency::Leader, Hop::Forward);
         self.nodes[node].handle.ask(Request { statement, deadline, consistency, hop }).await.outcome
     }
@@ -278,7 +278,7 @@ async fn tampered(leads: bool) {
 
 /// Returns the body of a node's response.
 async fn get(node: &NodeHandle, path: &str) -> String {
-    use holdfast::server::http::{HttpState, Limits, router};
+    use holdfast_server::http::{HttpState, Limits, router};
     let router = router(&HttpState::of_node(Arc::new(node.clone()), Limits::default()));
     let request = http::Request::get(path).header("holdfast-tenant", show().tenant);
     let request = request.body(axum::body::Body::empty()).expect("a request");
@@ -378,8 +378,7 @@ async fn node_that_cannot_open_its_shards_at_init_asks_the_process_to_exit() {
     let dir = TempDir::new().expect("a directory");
     let mut parts = parts(Arc::new(RealDisk), &Arc::default());
     parts.pages = Arc::new(|_, _| Err(std::io::Error::other("no pages")));
-    let controller =
-        NodeController::open_with(NodeConfig::for_test(dir.path()), parts, spawner()).await;
+    let controller = NodeController::open(NodeConfig::for_test(dir.path()), parts, spawner()).await;
     let handle = NodeHandle(controller.expect("an empty node opens"));
     let members = vec![adopt(&handle, "c0", 1).await];
     handle.begin(members).await.expect_err("its shard does not open");
@@ -402,7 +401,7 @@ async fn a_full_disk_sheds_placements_until_there_is_room_again() {
     eventually("it is full", async || cluster.status(0).log.disk_full.then_some(())).await;
     let shed = cluster.ask(0, Statement::from(placing("during", 600_000))).await;
     assert_eq!(shed, Outcome::Overloaded);
-    let confirm = Command::Confirm(holdfast::server::ledger::Confirm {
+    let confirm = Command::Confirm(holdfast_ledger::Confirm {
         units: None,
         hold: hold.id,
         tenant: "default".to_owned(),
@@ -428,8 +427,8 @@ async fn a_full_disk_sheds_placements_until_there_is_room_again() {
 
 #[tokio::test]
 async fn wait_for_a_replica_ends_with_its_entry_its_deadline_or_its_node() {
-    use holdfast::server::ledger::{CommitPoint, LeaderId, LogIndex, ShardId};
-    use holdfast::server::service as engine;
+    use holdfast_ledger::{CommitPoint, LeaderId, LogIndex, ShardId};
+    use holdfast_server::service as engine;
     const LONG: Duration = Duration::from_secs(3_600);
 
     let cluster = Plan { nodes: 3, simulated_disks: true, tune: |_| {} }.start().await;
@@ -438,7 +437,7 @@ async fn wait_for_a_replica_ends_with_its_entry_its_deadline_or_its_node() {
     let (follower, shard) = (&cluster.nodes[(leader + 1) % 3].handle, ShardId(0));
     let wait = |shard, index, limit| {
         let commit = CommitPoint { shard, leader: LeaderId::default(), index: LogIndex(index) };
-        let deadline = holdfast::server::runtime::now() + limit;
+        let deadline = holdfast_server::runtime::now() + limit;
         timeout(EXITS_WITHIN, engine::NodeApi::wait_for_replica(follower, commit, deadline))
     };
     let mut next = 0;

@@ -5,5 +5,4 @@ mod embedded;
 mod health;
 mod node_parts;
 mod peer_tcp;
-mod released_api;
 mod start;

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast::server::ledger::{NodeId, ShardId};
-use holdfast::server::peer::{
+use holdfast_ledger::{NodeId, ShardId};
+use holdfast_server::peer::{
     AcceptedConnection, Address, ConnectionHandler, Conversation, HELLO_VERSION, Hello, Lane,
     LaneBytes, Link, Listener, LocalIdentity, Network, PeerError, PeerId, PeerLimits, ReplyTo,
     Spawner,
 };
-use holdfast::server::runtime::{Instant, now};
+use holdfast_server::runtime::{Instant, now};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -198,7 +198,7 @@ fn hello() -> Hello {
 }
 
 fn hello_bytes(hello: &Hello) -> Vec<u8> {
-    frame(HELLO, 0, 0, &holdfast::server::codec::encode(hello).expect("small"))
+    frame(HELLO, 0, 0, &holdfast_ledger::format::codec::encode(hello).expect("small"))
 }
 
 async fn read_frame(socket: &mut TcpStream) -> std::io::Result<(u8, u64, Vec<u8>)> {
@@ -535,7 +535,7 @@ async fn welcome_by_hand(listener: &TcpListener) -> TcpStream {
     assert_eq!(role, HELLO);
     assert_eq!(&body[..2], &HELLO_VERSION.to_le_bytes());
     let welcome = (HELLO_VERSION, CLUSTER, peer_id(1));
-    let welcome = holdfast::server::codec::encode(&welcome).expect("small");
+    let welcome = holdfast_ledger::format::codec::encode(&welcome).expect("small");
     socket.write_all(&frame(WELCOME, 0, 0, &welcome)).await.expect("writes");
     socket
 }

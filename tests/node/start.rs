@@ -11,14 +11,16 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use crate::node_parts::{adopt, eventually, free_address, offer, parts, spawner};
-use holdfast::server::config::NodeConfig;
-use holdfast::server::ledger::{Command, Define, Definition, HoldRules, ItemName, NodeId, ShardId};
-use holdfast::server::node::{NodeController, NodeHandle};
-use holdfast::server::peer::{Address, Lane, LocalIdentity, Network, PeerId, PeerLimits};
-use holdfast::server::routing::MemberSpec;
-use holdfast::server::service::NodeApi;
-use holdfast::server::shard::{Consistency, Hop, Outcome, Request, Statement};
-use holdfast::server::storage::RealDisk;
+use holdfast_ledger::{
+    Command, Define, Definition, HoldRules, HomeRule, ItemName, NodeId, ShardId,
+};
+use holdfast_server::config::NodeConfig;
+use holdfast_server::node::{NodeController, NodeHandle};
+use holdfast_server::peer::{Address, Lane, LocalIdentity, Network, PeerId, PeerLimits};
+use holdfast_server::routing::MemberSpec;
+use holdfast_server::service::NodeApi;
+use holdfast_server::shard::{Consistency, Hop, Outcome, Request, Statement};
+use holdfast_server::storage::RealDisk;
 use tempfile::TempDir;
 
 /// A node's directory and configuration, which outlive its runs.
@@ -45,7 +47,7 @@ impl Place {
 
     async fn try_open(&self) -> Result<NodeHandle, String> {
         let parts = parts(Arc::new(RealDisk), &Arc::new(AtomicI64::new(0)));
-        let opened = NodeController::open_with(self.config.clone(), parts, spawner()).await;
+        let opened = NodeController::open(self.config.clone(), parts, spawner()).await;
         opened.map(NodeHandle).map_err(|error| error.to_string())
     }
 
@@ -122,7 +124,7 @@ async fn define(handle: &NodeHandle, item: &str) {
         if_revision: None,
     });
     eventually("an answer", async || {
-        let deadline = holdfast::server::runtime::now() + Duration::from_secs(5);
+        let deadline = holdfast_server::runtime::now() + Duration::from_secs(5);
         let statement = Statement::from(define.clone());
         let (consistency, hop) = (Consistency::Leader, Hop::Forward);
         let answer = handle.ask(Request { statement, deadline, consistency, hop }).await.outcome;
@@ -180,8 +182,10 @@ async fn machine_that_asks_to_join_accepts_no_other_identity() {
     let place = Place::new();
     let handle = place.open().await;
     assert!(handle.0.claim("hfj-1-00").expect("an empty machine may ask").is_some());
-    let refused =
-        handle.adopt(offer("c1", 4)).await.expect_err("the cluster says which node it is");
+    let refused = handle
+        .adopt(offer("c1", 4), HomeRule::Item)
+        .await
+        .expect_err("the cluster says which node it is");
     assert!(
         refused.contains("--join") && refused.contains("empty its data directory"),
         "{refused}"
@@ -211,7 +215,7 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
         let to = Address { node: NodeId(1), log_uuid, addr: own.peer_addr.clone() };
         let shard = (lane != Lane::Forward).then_some(ShardId(0));
         let link = caller.link(to, shard, lane);
-        let deadline = holdfast::server::runtime::now() + Duration::from_secs(20);
+        let deadline = holdfast_server::runtime::now() + Duration::from_secs(20);
         // No lane knows this kind of call, so an admitted peer gets an error or is disconnected.
         let answer = link.send(u16::MAX, Vec::new().into(), deadline).await;
         println!("cluster {cluster:x}, node {node}, log {log:x}, {lane:?}: {answer:?}");

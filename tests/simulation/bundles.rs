@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, try_join_all};
-use holdfast::server::ledger::{Found, Ledger, Query, ShardId};
-use holdfast::server::runtime::{self, now};
+use holdfast_ledger::{Found, Ledger, Query, ShardId};
+use holdfast_server::runtime::{self, now};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

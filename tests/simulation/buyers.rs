@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::api::{Hold, HoldState};
-use holdfast::server::runtime;
+use holdfast_server::runtime;
 use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::SmallRng;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use holdfast::server::runtime::life::{self, Life};
-use holdfast::server::runtime::{self, now};
+use holdfast_server::runtime::life::{self, Life};
+use holdfast_server::runtime::{self, now};
 use http_body_util::BodyExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tower::ServiceExt as _;

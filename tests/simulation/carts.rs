@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, try_join_all};
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::runtime;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::runtime;
 use serde_json::{Value, json};
 
 use super::call::{Answer, Ask, CallResult};

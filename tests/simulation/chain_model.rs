@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::server::ledger::{HoldId, HoldState, HoldView, Ledger, ShardId};
+use holdfast_ledger::{HoldId, HoldState, HoldView, Ledger, ShardId};
 
 use super::side_sale::holds_in;
 use super::world::World;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use holdfast::server::ledger::{Found, HoldState, HoldView, ItemRef, Ledger, Query, ShardId};
+use holdfast_ledger::{Found, HoldState, HoldView, ItemRef, Ledger, Query, ShardId};
 use parking_lot::Mutex;
 use serde_json::json;
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::{try_join, try_join_all};
 use holdfast::api::Timestamp;
-use holdfast::server::clock::WallClock;
-use holdfast::server::ledger::{HoldId, Ledger, ShardId, home_shard};
-use holdfast::server::runtime::now;
+use holdfast_ledger::{HoldId, Ledger, ShardId, home_shard};
+use holdfast_server::clock::WallClock;
+use holdfast_server::runtime::now;
 use parking_lot::Mutex;
 use ring::{digest, hmac};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join3;
-use holdfast::server::runtime::{self, life, now};
+use holdfast_server::runtime::{self, life, now};
 use serde_json::json;
 
 use self::feed_reader::Consumer;

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::config::NodeConfig;
-use holdfast::server::peer::SimDefaults;
-use holdfast::server::runtime;
+use holdfast_server::config::NodeConfig;
+use holdfast_server::peer::SimDefaults;
+use holdfast_server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, CallResult};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::api::ItemLayout;
-use holdfast::server::runtime::{self, now};
+use holdfast_server::runtime::{self, now};
 use rand::RngExt as _;
 use serde_json::{Map, json};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, try_join_all, try_join3};
 use holdfast::api::Availability;
-use holdfast::server::runtime;
-use holdfast::server::shard::Role;
+use holdfast_server::runtime;
+use holdfast_server::shard::Role;
 use rand::RngExt as _;
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::runtime;
+use holdfast_server::runtime;
 
 use super::plan::{NODES, Plan};
 use super::stage::{leader, place, play_plan, ticket, until};

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, try_join_all};
-use holdfast::server::runtime;
+use holdfast_server::runtime;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast::api;
-use holdfast::server::runtime::since_start_ms;
+use holdfast_server::runtime::since_start_ms;
 use parking_lot::Mutex;
 
 use super::call::{Answer, Ask, Commit};

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::peer::SimDefaults;
-use holdfast::server::runtime::{self, Instant, life, now};
-use holdfast::server::shard::{Role, ShardStatus};
+use holdfast_server::peer::SimDefaults;
+use holdfast_server::runtime::{self, Instant, life, now};
+use holdfast_server::shard::{Role, ShardStatus};
 use serde_json::json;
 
 use super::call::{Ask, CallResult};

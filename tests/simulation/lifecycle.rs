@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, try_join};
 use holdfast::api::{Hold, HoldState, Item};
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::runtime;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::runtime;
 use serde_json::json;
 
 use super::call::{Answer, Ask};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::server::ledger::{Found, HoldId, HoldState, HoldView, Ledger, Mode, Query};
+use holdfast_ledger::{Found, HoldId, HoldState, HoldView, Ledger, Mode, Query};
 
 use super::side_sale::{holds_in, name_of};
 use super::world::World;

@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast::server::clock::WallClock;
-use holdfast::server::config::{NodeConfig, RaftSection};
-use holdfast::server::http::{self, HttpState};
-use holdfast::server::ledger::{Ledger, NodeId, Roster, ShardId, Turn};
-use holdfast::server::node::{NodeController, NodeError, NodeHandle, Parts};
-use holdfast::server::peer::{Network, PeerLimits, Spawner};
-use holdfast::server::runtime;
-use holdfast::server::runtime::life::{self, Life};
-use holdfast::server::service::{NodeApi as _, NodeStatus};
-use holdfast::server::shard::Role;
-use holdfast::server::storage::pages::sim_store::{SimDamage, SimKept, SimPages};
-use holdfast::server::storage::{LogError, PageWorker, SimDisk};
+use holdfast_ledger::{Ledger, NodeId, Roster, ShardId, Turn};
+use holdfast_server::clock::WallClock;
+use holdfast_server::config::{NodeConfig, RaftSection};
+use holdfast_server::http::{self, HttpState};
+use holdfast_server::node::{NodeController, NodeError, NodeHandle, Parts};
+use holdfast_server::peer::{Network, PeerLimits, Spawner};
+use holdfast_server::runtime;
+use holdfast_server::runtime::life::{self, Life};
+use holdfast_server::service::{NodeApi as _, NodeStatus};
+use holdfast_server::shard::Role;
+use holdfast_server::storage::pages::sim_store::{SimDamage, SimKept, SimPages};
+use holdfast_server::storage::{LogError, PageWorker, SimDisk};
 use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::sync::oneshot;
@@ -185,7 +185,7 @@ impl World {
         let (config, parts) = (self.config(machine), self.parts(machine, number));
         let (done, opened) = oneshot::channel();
         drop(life.spawn(async move {
-            done.send(NodeController::open_with(config, parts, here()).await).ok();
+            done.send(NodeController::open(config, parts, here()).await).ok();
         }));
         // The node was killed while it opened, and another start will follow.
         let Ok(opened) = opened.await else { return true };
@@ -512,7 +512,7 @@ impl World {
 
     /// Returns the number of shards that a node believes it leads.
     pub(crate) fn leads(&self, at: usize) -> usize {
-        let is_leader = |shard: &&holdfast::server::shard::ShardStatus| shard.role == Role::Leader;
+        let is_leader = |shard: &&holdfast_server::shard::ShardStatus| shard.role == Role::Leader;
         self.status(at).map_or(0, |status| status.shards.iter().filter(is_leader).count())
     }
 
@@ -526,10 +526,8 @@ impl World {
     pub(crate) fn conjure(&self, at: usize, shard: usize, item: &str, units: u64) {
         let controller =
             self.machines[at].node.lock().open.as_ref().map(|(one, _)| Arc::clone(one));
-        let name = holdfast::server::ledger::ItemName {
-            tenant: "default".to_owned(),
-            item: item.to_owned(),
-        };
+        let name =
+            holdfast_ledger::ItemName { tenant: "default".to_owned(), item: item.to_owned() };
         if let Some(controller) = controller {
             controller.corrupt_for_test(shard, |ledger| ledger.corrupt_for_test(&name, units));
         }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast::server::ledger::SchemaVersion;
+use holdfast_ledger::SchemaVersion;
 use parking_lot::Mutex;
 
 use simulation::cut::{Cut, Keep};

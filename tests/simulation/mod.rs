@@ -64,8 +64,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use holdfast::server::raft::set_apply_observer;
-use holdfast::server::runtime::{self, Rt, life};
+use holdfast_server::raft::set_apply_observer;
+use holdfast_server::runtime::{self, Rt, life};
 use openraft_rt::AsyncRuntime as _;
 use parking_lot::Mutex;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use holdfast::server::ledger::NodeId;
-use holdfast::server::peer::SimDefaults;
-use holdfast::server::runtime::{self, life};
-use holdfast::server::service::LogStatus;
-use holdfast::server::storage::DiskFault;
+use holdfast_ledger::NodeId;
+use holdfast_server::peer::SimDefaults;
+use holdfast_server::runtime::{self, life};
+use holdfast_server::service::LogStatus;
+use holdfast_server::storage::DiskFault;
 
 use super::plan::{FaultPlan, Kind};
 use super::world::World;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::runtime::{self, life};
+use holdfast_server::runtime::{self, life};
 
 use super::machine::MachineSnapshot;
 use super::phases::ask_until;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast::api::{ItemLayout, RegionStock, Transfers};
-use holdfast::server::runtime;
+use holdfast_server::runtime;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use serde_json::json;

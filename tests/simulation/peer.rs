@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast::server::ledger::{NodeId, ShardId};
-use holdfast::server::peer::{
+use holdfast_ledger::{NodeId, ShardId};
+use holdfast_server::peer::{
     AcceptedConnection, Address, ConnectionHandler, Conversation, Hello, Lane, Link, Listener,
     LocalIdentity, Network, PeerError, PeerId, PeerLimits, ReplyTo, SimDefaults, SimNetwork,
     Spawner,
 };
-use holdfast::server::runtime::{self, Instant, Rt, now};
+use holdfast_server::runtime::{self, Instant, Rt, now};
 use openraft_rt::AsyncRuntime;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

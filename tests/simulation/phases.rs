@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast::api::{Adopted, Audit, Digests, Hold, HoldList, HoldState};
-use holdfast::server::ledger::{ItemName, home_shard};
-use holdfast::server::runtime::{self, now};
+use holdfast_ledger::{ItemName, home_shard};
+use holdfast_server::runtime::{self, now};
 use serde_json::json;
 
 use parking_lot::Mutex;

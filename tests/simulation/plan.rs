@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast::server::config::NodeConfig;
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::peer::SimDefaults;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::config::NodeConfig;
+use holdfast_server::peer::SimDefaults;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt, SeedableRng};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast::api::{Hold, HoldState};
-use holdfast::server::runtime::now;
+use holdfast_server::runtime::now;
 
 use super::call::{Answer, CallResult};
 use super::plan::{ItemPlan, Plan};

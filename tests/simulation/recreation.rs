@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use holdfast::api::Hold;
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::runtime;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::runtime;
 use serde_json::{Value, json};
 
 use super::call::{Ask, CallResult};

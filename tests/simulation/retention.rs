@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::api::BatchResults;
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::runtime;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::runtime;
 use serde_json::{Value, json};
 
 use super::call::Ask;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::runtime;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, CallResult};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast::server::runtime::{self, Rt, life, now};
+use holdfast_server::runtime::{self, Rt, life, now};
 use openraft_rt::AsyncRuntime as _;
 use serde_json::json;
 

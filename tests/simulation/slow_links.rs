@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::peer::SimDefaults;
-use holdfast::server::runtime;
+use holdfast_server::peer::SimDefaults;
+use holdfast_server::runtime;
 use rand::RngExt as _;
 
 use super::cut::Cut;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::api::{Hold, HoldState};
-use holdfast::server::ledger::NodeId;
-use holdfast::server::raft::set_apply_observer;
-use holdfast::server::runtime::{self, Instant, Rt, life, now};
+use holdfast_ledger::NodeId;
+use holdfast_server::raft::set_apply_observer;
+use holdfast_server::runtime::{self, Instant, Rt, life, now};
 use openraft_rt::AsyncRuntime as _;
 use parking_lot::Mutex;
 use rand::RngExt as _;

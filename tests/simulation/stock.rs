@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::server::ledger::{
+use holdfast_ledger::{
     BucketId, Found, ItemName, ItemRef, Ledger, Levels, PairLevel, Query, ShardId,
 };
 

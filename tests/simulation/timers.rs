@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::config::RaftSection;
-use holdfast::server::runtime;
+use holdfast_server::config::RaftSection;
+use holdfast_server::runtime;
 use serde_json::json;
 
 use super::call::Ask;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use holdfast::server::runtime::since_start_ms;
+use holdfast_server::runtime::since_start_ms;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 

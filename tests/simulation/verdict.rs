@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use holdfast::server::runtime::since_start_ms;
+use holdfast_server::runtime::since_start_ms;
 
 use super::plan::Kind;
 use super::world::World;

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all, try_join, try_join_all};
-use holdfast::server::ledger::{HoldId, HoldState, SchemaVersion};
-use holdfast::server::runtime;
+use holdfast_ledger::{HoldId, HoldState, SchemaVersion};
+use holdfast_server::runtime;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

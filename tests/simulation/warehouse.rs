@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, try_join_all, try_join4};
-use holdfast::server::ledger::{Found, Ledger, Query};
-use holdfast::server::runtime;
+use holdfast_ledger::{Found, Ledger, Query};
+use holdfast_server::runtime;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

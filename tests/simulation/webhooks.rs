@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join;
-use holdfast::server::ledger::SchemaVersion;
-use holdfast::server::runtime::{self, now};
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::runtime::{self, now};
 use ring::hmac;
 use serde_json::{Value, json};
 

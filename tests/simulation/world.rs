@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use holdfast::server::peer::SimNetwork;
-use holdfast::server::raft::ApplyObserver;
-use holdfast::server::runtime::life::Life;
+use holdfast_server::peer::SimNetwork;
+use holdfast_server::raft::ApplyObserver;
+use holdfast_server::runtime::life::Life;
 use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::SmallRng;

@@ -7,9 +7,9 @@
 use crate::checkpoint_site::{
     self, Dice, PageModel, Pages, Site, at, digest, key, position, run, settings, start,
 };
-use holdfast::server::ledger::{PageKey, ShardId, Turn};
-use holdfast::server::storage::checkpoint::{CheckpointError, CheckpointOrigin, DatabaseState};
-use holdfast::server::storage::pages::{PAGE_BYTES_MAX, STEP_PAGES_MAX};
+use holdfast_ledger::{PageKey, ShardId, Turn};
+use holdfast_server::storage::checkpoint::{CheckpointError, CheckpointOrigin, DatabaseState};
+use holdfast_server::storage::pages::{PAGE_BYTES_MAX, STEP_PAGES_MAX};
 
 macro_rules! on_both {
     ($($rule:ident)*) => {

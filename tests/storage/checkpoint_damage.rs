@@ -8,9 +8,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use crate::checkpoint_site::{self, Dice, PageModel, Pages, Site, run, start};
-use holdfast::server::ledger::Turn;
-use holdfast::server::storage::checkpoint::{CheckpointHeader, DatabaseState};
-use holdfast::server::storage::pages::seal::Seal;
+use holdfast_ledger::Turn;
+use holdfast_server::storage::checkpoint::{CheckpointHeader, DatabaseState};
+use holdfast_server::storage::pages::seal::Seal;
 
 /// Two good databases: A at an older index, B the current one.
 struct Sound {

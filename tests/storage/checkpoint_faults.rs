@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use crate::checkpoint_site::{Dice, PageModel, Pages, Site, digest, key, origin, run, start};
 use futures_util::FutureExt;
-use holdfast::server::ledger::Turn;
-use holdfast::server::storage::checkpoint::{
+use holdfast_ledger::Turn;
+use holdfast_server::storage::checkpoint::{
     CheckpointError, Checkpoints, DatabaseState, PageWorker,
 };
-use holdfast::server::storage::pages::sim_store::SimDamage;
-use holdfast::server::storage::pages::{PageStore, SimPages};
+use holdfast_server::storage::pages::sim_store::SimDamage;
+use holdfast_server::storage::pages::{PageStore, SimPages};
 
 /// The history of one shard: the log's possible purge point, and every state ever cut.
 struct Life {

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use crate::checkpoint_site::{Dice, PageModel, Site, origin, run, start};
 use crate::skip::skip;
-use holdfast::server::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
-use holdfast::server::storage::pages::SledPages;
+use holdfast_server::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
+use holdfast_server::storage::pages::SledPages;
 
 fn call(program: &str, arguments: &[&str]) {
     let status = Command::new(program).args(arguments).status().expect("starts");

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast::server::codec;
-use holdfast::server::ledger::{NodeId, Settings, ShardId, UnixMs};
-use holdfast::server::storage::data_dir::{Ballast, DataDir, DataDirError};
-use holdfast::server::storage::identity::{FORMAT, IDENTITY_FILE, Identity, IdentityError};
-use holdfast::server::storage::{Disk, DiskFault, RealDisk, SimDisk};
+use holdfast_ledger::format::codec;
+use holdfast_ledger::{NodeId, Settings, ShardId, UnixMs};
+use holdfast_server::storage::data_dir::{Ballast, DataDir, DataDirError};
+use holdfast_server::storage::identity::{FORMAT, IDENTITY_FILE, Identity, IdentityError};
+use holdfast_server::storage::{Disk, DiskFault, RealDisk, SimDisk};
 
 const DIR: &str = "/data";
 

@@ -10,9 +10,9 @@ use crate::wal_world::{
     self, Model, Progress, Trace, assert_prefix, create, entry, frames_of, open, prefixes, small,
     trace, write,
 };
-use holdfast::server::ledger::ShardId;
-use holdfast::server::storage::log::LogRecord;
-use holdfast::server::storage::{SimDisk, UnsyncedChange};
+use holdfast_ledger::ShardId;
+use holdfast_server::storage::log::LogRecord;
+use holdfast_server::storage::{SimDisk, UnsyncedChange};
 
 /// Up to this many subsets per crash point are tried exhaustively; more are sampled.
 const SUBSETS_MAX: usize = 256;
@@ -227,7 +227,7 @@ fn creation_is_whole_or_not_there_whenever_the_power_goes() {
         let disk = SimDisk::new();
         disk.power_off_after(step);
         let shared = disk.mount();
-        let made = holdfast::server::storage::log::Log::create(
+        let made = holdfast_server::storage::log::Log::create(
             &shared,
             &wal_world::dir(),
             wal_world::UUID,

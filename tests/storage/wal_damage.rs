@@ -14,9 +14,9 @@ use crate::wal_world::{
     self, Model, Trace, UUID, create, dir, entry, frames_of, open, position, prefixes, small,
     trace, write,
 };
-use holdfast::server::ledger::ShardId;
-use holdfast::server::storage::log::{Log, LogError, LogRecord};
-use holdfast::server::storage::{Disk, SimDisk, UnsyncedChange};
+use holdfast_ledger::ShardId;
+use holdfast_server::storage::log::{Log, LogError, LogRecord};
+use holdfast_server::storage::{Disk, SimDisk, UnsyncedChange};
 
 /// A log of several segments and a spare, with everything in it synced and closed.
 fn written(seed: u64, groups: usize) -> (SimDisk, Model, Trace) {

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use crate::wal_world::{UUID, dir, entry, position, small};
 use bytes::Bytes;
-use holdfast::server::ledger::{LogIndex, ShardId};
-use holdfast::server::runtime::{self, Rt};
-use holdfast::server::storage::log::{LogError, LogOptions, NodeLog, ShardLog};
-use holdfast::server::storage::{Disk, DiskFault, RealDisk, SimDisk, measure_sync};
+use holdfast_ledger::{LogIndex, ShardId};
+use holdfast_server::runtime::{self, Rt};
+use holdfast_server::storage::log::{LogError, LogOptions, NodeLog, ShardLog};
+use holdfast_server::storage::{Disk, DiskFault, RealDisk, SimDisk, measure_sync};
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;

@@ -7,10 +7,10 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use crate::wal_world::{UUID, dir, entry, position, small};
-use holdfast::server::ledger::{LogIndex, ShardId};
-use holdfast::server::runtime::{self, Rt};
-use holdfast::server::storage::SimDisk;
-use holdfast::server::storage::log::{NodeLog, ShardLog, SyncCallback};
+use holdfast_ledger::{LogIndex, ShardId};
+use holdfast_server::runtime::{self, Rt};
+use holdfast_server::storage::SimDisk;
+use holdfast_server::storage::log::{NodeLog, ShardLog, SyncCallback};
 use openraft_rt::AsyncRuntime;
 use tokio::sync::oneshot;
 

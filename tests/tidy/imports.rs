@@ -9,7 +9,6 @@ use super::{Source, enforce, finds};
 const FLOORS: &[(&str, u8)] = &[
     // `lib.rs`.
     ("crate", TOP_FLOOR),
-    ("compat", TOP_FLOOR),
     ("offline", 10),
     ("node", 9),
     ("http", 8),
@@ -133,7 +132,6 @@ fn import_that_climbs_is_noticed() {
     }
     finds(imports_that_climb, "clients/rust/src/api/hold.rs", "use crate::client::Step;", 1);
     finds(imports_that_climb, "src/server/lib.rs", "use crate::node::Node;", 0);
-    finds(imports_that_climb, "src/server/compat/shard.rs", "use crate::service::Service;", 0);
 }
 
 /// The ledger's counters, which must stay readable without the rest of it.

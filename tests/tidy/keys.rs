@@ -15,10 +15,8 @@ const KEY_METHODS: [(&str, &str); 4] = [
 
 fn keys_without_effect(toml: &str, files: &[&Source]) -> Vec<String> {
     let mut members = BTreeSet::new();
-    // These two only declare and convert the keys.
-    for file in
-        files.iter().filter(|file| !file.is_in(&["src/server/config/", "src/server/compat/"]))
-    {
+    // That folder only declares the keys.
+    for file in files.iter().filter(|file| !file.is_in(&["src/server/config/"])) {
         let names =
             file.tokens.names.iter().filter(|it| it.before == "." && file.is_shipped(it.at));
         members.extend(names.map(|name| name.segments[0].as_str()));

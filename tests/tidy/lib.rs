@@ -24,7 +24,6 @@ mod positional;
 mod project;
 mod readers;
 mod reads;
-mod released;
 #[path = "../senders/mod.rs"]
 mod senders;
 mod sizes;

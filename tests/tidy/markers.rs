@@ -1,13 +1,13 @@
-//! Markers, flag bits and packing stay inside the module of the old formats.
+//! Markers, flag bits and packing stay inside the module of the positional formats.
 //!
 //! Elsewhere a type says what it holds: a new meaning is a new variant or field.
 
-use super::boundary::FROZEN;
+use super::boundary::POSITIONAL;
 use super::project::{PRODUCT, sources};
 use super::tokens::{Constant, Name};
 use super::{Source, enforce, finds};
 
-/// The bits that mark a number of the old formats.
+/// The bits that mark a number of the positional formats.
 const FLAGS: [u128; 2] = [1 << 61, 1 << 62];
 /// The first characters of their markers and separators.
 const MARKERS: [char; 2] = ['\0', '\u{100}'];
@@ -23,7 +23,7 @@ const INNOCENT: [(&str, &str, &str); 4] = [
 ];
 
 fn disguises(file: &Source) -> Vec<String> {
-    if file.is_in(&[FROZEN]) {
+    if file.is_in(&[POSITIONAL]) {
         return Vec::new();
     }
     let is_innocent = |text| INNOCENT.iter().any(|it| it.0 == file.path && it.1 == text);
@@ -36,12 +36,12 @@ fn disguises(file: &Source) -> Vec<String> {
     let functions = PACKING.into_iter().flat_map(|name| file.mentions(name)).filter(is_function);
     let found = constants.map(|(at, _)| *at).chain(functions.map(|name| name.at));
     let advice =
-        format!("markers, flag bits and packing belong in {FROZEN}; add a variant or field");
+        format!("markers, flag bits and packing belong in {POSITIONAL}; add a variant or field");
     found.filter(|at| file.is_shipped(*at)).map(|at| file.fault(at, &advice)).collect()
 }
 
 #[test]
-fn markers_flag_bits_and_packing_stay_in_the_old_formats() {
+fn markers_flag_bits_and_packing_stay_in_the_positional_formats() {
     enforce(disguises, PRODUCT);
 }
 
@@ -67,9 +67,8 @@ fn disguise_is_noticed() {
     ] {
         let text = format!("fn f() {{ {code} }}");
         finds(disguises, "src/server/shard/gate.rs", &text, count);
-        finds(disguises, "src/ledger/compat/ledger.rs", &text, count);
         finds(disguises, "src/server/shard/gate.rs", &format!("#[cfg(test)] {text}"), 0);
-        finds(disguises, &format!("{FROZEN}envelope.rs"), &text, 0);
+        finds(disguises, &format!("{POSITIONAL}envelope.rs"), &text, 0);
     }
     finds(disguises, "src/cli/json.rs", r#"fn f() { ('\0', "\0marker") }"#, 1);
 }

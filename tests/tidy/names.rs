@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::boundary::FROZEN;
-use super::project::{ALL, COMPAT, PRODUCT, TESTS, sources};
+use super::boundary::POSITIONAL;
+use super::project::{ALL, PRODUCT, TESTS, sources};
 use super::{Source, assert_none, enforce, finds};
 
 /// Names that say nothing about what is inside.
@@ -15,8 +15,7 @@ const BANNED_WORDS: [(&str, &str); 3] =
     [("said", "`reply` or `output`"), ("finale", "`phases`"), ("charter", "`layout`")];
 
 /// A type of these folders is promised to callers, and may share its name with one other type.
-const PROMISED: [&str; 5] =
-    ["clients/rust/src/api/", "clients/rust/src/client/", COMPAT[0], COMPAT[1], FROZEN];
+const PROMISED: [&str; 3] = ["clients/rust/src/api/", "clients/rust/src/client/", POSITIONAL];
 
 /// Released names that one more type may have, each with its reason.
 const SHARED_NAMES: [(&str, &str); 10] = [
@@ -146,7 +145,7 @@ fn doubled_name_is_noticed() {
 
 #[test]
 fn promised_type_shares_its_name_with_one_other_at_most() {
-    let files = ["src/server/", FROZEN, PROMISED[0], PROMISED[1], "src/server/compat/"]
+    let files = ["src/server/", POSITIONAL, PROMISED[0], PROMISED[1]]
         .map(|folder| Source::new(&format!("{folder}a.rs"), "pub struct Slot;"));
     let files = files.each_ref();
     assert!(files.windows(2).all(|pair| doubled_names(pair).is_empty()));

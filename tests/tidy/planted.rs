@@ -1,7 +1,7 @@
 //! The product gains no hook for a planted bug, and every bug's patch still applies.
 
 use super::patch::{FOLDER, apply};
-use super::project::{COMPAT, PRODUCT, read, root, sources, texts};
+use super::project::{PRODUCT, read, root, sources, texts};
 use super::switches::plant;
 use super::{Source, assert_none};
 
@@ -17,7 +17,7 @@ fn hooks(file: &Source) -> usize {
 
 #[test]
 fn count_of_hooks_does_not_grow() {
-    let files = sources(PRODUCT).into_iter().filter(|file| !file.is_in(COMPAT));
+    let files = sources(PRODUCT).into_iter();
     let count: usize = files.map(hooks).sum();
     assert!(count <= HOOKS, "{count} hooks, above {HOOKS}: plant the bug as a patch in {FOLDER}");
     assert_eq!(count, HOOKS, "a hook is gone: lower `HOOKS`");

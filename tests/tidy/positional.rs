@@ -10,8 +10,8 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{Attribute, Fields, Item};
 
-use super::boundary::FROZEN;
-use super::project::{COMPAT, LEDGER, SERVER, read, sources};
+use super::boundary::POSITIONAL;
+use super::project::{LEDGER, SERVER, read, sources};
 use super::tagged::{serde_options, split_line, tagged_names};
 use super::{Source, assert_none};
 
@@ -19,7 +19,7 @@ const LIST: &str = "tests/formats/positional-layouts.txt";
 /// The folder whose types are read from JSON.
 const HTTP: &str = "src/server/http/";
 /// The prefix that keeps an old form apart from the engine's type of the same name.
-const OLD: &str = "frozen::";
+const OLD: &str = "positional::";
 
 /// The fields of each struct and variant as `name:Type`, and the variants of each enum, in order.
 type Layouts = BTreeMap<String, Vec<String>>;
@@ -77,7 +77,7 @@ fn is_read_as_derived(attributes: &[Attribute]) -> bool {
 fn types_of<'a>(files: impl IntoIterator<Item = &'a Source>) -> BTreeMap<String, PositionalType> {
     let mut types = BTreeMap::new();
     for file in files.into_iter().filter(|file| !file.is_test) {
-        let prefix = if file.is_in(&[FROZEN]) { OLD } else { "" };
+        let prefix = if file.is_in(&[POSITIONAL]) { OLD } else { "" };
         for item in syn::parse_file(&file.text).expect("the file parses").items {
             let mut found = PositionalType::default();
             let name = if let Item::Struct(it) = &item
@@ -145,7 +145,7 @@ fn differences(list: &str, stored: &Layouts) -> Vec<String> {
 #[test]
 fn every_positional_layout_is_listed_and_every_listed_layout_is_kept() {
     let mut files = sources(&[LEDGER, SERVER]);
-    files.retain(|file| !file.is_in(&[HTTP]) && !file.is_in(COMPAT));
+    files.retain(|file| !file.is_in(&[HTTP]));
     let former = ["FormerCommand", "FormerFound"].map(|name| format!("{OLD}{name}"));
     let tagged = tagged_names().into_keys().chain(former).collect();
     assert_none(differences(&read(LIST), &stored_layouts(types_of(files), &tagged)));

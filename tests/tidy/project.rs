@@ -13,8 +13,6 @@ pub(super) const LEDGER: &str = "src/ledger/";
 pub(super) const SERVER: &str = "src/server/";
 /// The folder of each library of the product. The last one contains others.
 pub(super) const CRATES: [&str; 5] = [CLIENT, LEDGER, SERVER, "src/cli/", "src/"];
-/// The folders of the released paths.
-pub(super) const COMPAT: &[&str] = &["src/ledger/compat/", "src/server/compat/"];
 /// The folders of tests that lie apart from their code.
 pub(super) const TESTS: &[&str] = &["tests/", "src/ledger/tests/"];
 /// The folders of the product.

@@ -1,6 +1,6 @@
 //! Every read that the ledger offers is compared between a loaded and a running ledger.
 
-use super::project::{COMPAT, LEDGER, sources};
+use super::project::{LEDGER, sources};
 use super::{Source, assert_none};
 
 /// The file that compares the reads.
@@ -8,11 +8,10 @@ const COMPARED_IN: &str = "src/ledger/tests/unit/twins/reads.rs";
 /// These read only the settings, count since the load, or serve only tests.
 const EXCUSED: [&str; 4] = ["key_names", "placed_in_runs", "spread_changes", "mark_for_test"];
 
-/// `compat` can only wrap the ledger's own reads.
 fn uncompared(file: &Source, compared: &Source) -> Vec<String> {
     let is_compared = |name| compared.mentions(name).any(|it| it.before == "." && it.is_called());
     let mut faults = Vec::new();
-    for (at, owner, name) in file.getters.iter().filter(|_| !file.is_in(COMPAT)) {
+    for (at, owner, name) in &file.getters {
         if owner == "Ledger"
             && !file.is_test
             && !EXCUSED.contains(&name.as_str())
@@ -38,7 +37,6 @@ fn uncompared_read_is_noticed() {
         ("src/ledger/a.rs", "pub fn old(&self)", 0),
         ("src/ledger/a.rs", "pub fn new(&mut self)", 0),
         ("src/ledger/a.rs", "pub(crate) fn new(&self)", 0),
-        ("src/ledger/compat/ledger.rs", "pub fn new(&self)", 0),
     ] {
         let file = Source::new(path, &format!("impl Ledger {{ {method} {{}} }}"));
         assert_eq!(uncompared(&file, &compared).len(), count, "{path}: {method}");

@@ -9,7 +9,7 @@ use syn::parse::{ParseStream, Parser};
 use syn::visit::{self, Visit};
 use syn::{Attribute, Fields, Item, LitInt, LitStr, Token, Variant};
 
-use super::boundary::FROZEN;
+use super::boundary::POSITIONAL;
 use super::project::{read, sources};
 use super::{Source, assert_none, enforce, finds};
 
@@ -23,7 +23,7 @@ const ROOTS: [(&str, &[&str]); 14] = [
     ("events/reader.rs", &[]),
     ("events/recorder.rs", &["HoldFacts", "ItemView"]),
     (
-        "format/frozen/codec.rs",
+        "format/positional/codec.rs",
         &["Command", "FormerCommand", "Answer", "Query", "Found", "FormerFound"],
     ),
     ("holds/item/adjustments.rs", &["CountReceipt", "StoredRefusal"]),
@@ -241,7 +241,7 @@ pub(super) fn split_line(line: &str) -> Option<(&str, Vec<&str>)> {
 /// Returns the names in all tagged values of the ledger.
 pub(super) fn tagged_names() -> Names {
     let mut files = sources(&["src/ledger/"]);
-    files.sort_by_key(|file| file.is_in(&[FROZEN]));
+    files.sort_by_key(|file| file.is_in(&[POSITIONAL]));
     let roots: Vec<&str> = ROOTS.iter().flat_map(|(_, types)| *types).copied().collect();
     stored_names(&shapes(files), &roots)
 }

@@ -15,8 +15,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use holdfast::server::ledger::*;
-use holdfast::server::raft::{EntryBuilder, PackedCommand, PackedPlace};
+use holdfast_ledger::*;
+use holdfast_server::raft::{EntryBuilder, PackedCommand, PackedPlace};
 
 /// The allocator of the binary.
 #[global_allocator]

@@ -80,7 +80,7 @@ async fn serve(
     config.node.data_dir.clone_from(&data);
     let _ports = [reserve(&mut config.http.listen)?, reserve(&mut config.peer.listen)?];
     let url = local_url(config.http.listen);
-    let starting = Node::start_with(config.clone());
+    let starting = Node::start(config.clone());
     let node = starting.await.map_err(|e| CliError::Unavailable(e.to_string()))?;
     // A new cluster has its leaders before it has reached the schema version that orders need.
     node.set_founding(true);

@@ -175,7 +175,7 @@ fn run_node(
         allocator::configure(&config.memory);
         let mut signals = StopSignals::listen()?;
         holdfast_server::runtime::spawn(log_hangups(signal(SignalKind::hangup())?));
-        let mut starting = Node::start_with(config);
+        let mut starting = Node::start(config);
         let node = tokio::select! {
             started = &mut starting => started.map_err(|e| CliError::Unavailable(e.to_string()))?,
             why = signals.next(false) => {
@@ -189,7 +189,7 @@ fn run_node(
         // This future completes only if joining fails.
         let refused = async move {
             if let Some((urls, token, credentials)) = join
-                && let Err(why) = controller.join_with(&urls, &token, credentials).await
+                && let Err(why) = controller.join(&urls, &token, credentials).await
             {
                 return why;
             }

@@ -61,7 +61,6 @@ pub struct ShardCapacity {
     pub history_ms: u64,
 }
 
-#[doc(hidden)]
 impl Ledger {
     pub(crate) fn items_max(&self) -> u64 {
         self.limits.get().0.set.items_max.unwrap_or(ITEMS_MAX)

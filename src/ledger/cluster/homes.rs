@@ -93,7 +93,6 @@ impl Homes {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns an empty ledger that follows `rule`.
     pub fn founded(shard: ShardId, settings: Settings, rule: HomeRule) -> Ledger {

@@ -25,7 +25,6 @@ pub const ENDED_OPERATIONS_MAX: usize = 16;
 
 /// The nodes of a cluster and the operations on them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Roster {
     /// The number of changes. At 0, the membership is unchanged since `cluster init`, and only the
     /// shards record it.
@@ -42,7 +41,6 @@ pub struct Roster {
 
 /// One node in the roster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct RosterNode {
     /// The desired role of a node.
     pub role: RosterRole,
@@ -62,7 +60,6 @@ pub struct RosterNode {
 
 /// The desired role of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum RosterRole {
     /// The node has an id but has not joined yet.
     #[default]
@@ -86,7 +83,6 @@ impl RosterRole {
 
 /// A membership change that an operator has requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct NodeOperation {
     /// The type of an operation.
     pub kind: OperationKind,
@@ -110,7 +106,6 @@ pub struct NodeOperation {
 
 /// The type of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum OperationKind {
     /// Adds a voter.
     Add,
@@ -132,7 +127,6 @@ pub enum OperationKind {
 
 /// The state of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum OperationState {
     /// The operation waits for its machine to join. Others may run meanwhile.
     Waiting,
@@ -155,7 +149,6 @@ impl OperationState {
 
 /// A step of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum OperationStep {
     /// The machine starts with its token and gets its id.
     AwaitMachine,
@@ -179,7 +172,6 @@ pub enum OperationStep {
 
 /// A single-use permission for one machine to join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Ticket {
     /// The token's hash, keyed with the cluster's secret. Reading it is not enough to join.
     pub print: u128,

@@ -32,7 +32,6 @@ use crate::Ledger;
 
 /// A version of the log and page formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SchemaVersion(pub u16);
 
 impl SchemaVersion {
@@ -47,36 +46,28 @@ impl SchemaVersion {
     /// The first with manual transfers.
     pub const MOVE_BY_HAND: SchemaVersion = SchemaVersion(2);
     /// The first with packed rows of placements in entries.
-    pub const PLACES_IN_ROWS: SchemaVersion = SchemaVersion(3);
+    pub(crate) const PLACES_IN_ROWS: SchemaVersion = SchemaVersion(3);
     /// The first in which an entry carries its [`crate::EntryBudget`].
-    pub const BUDGET_IN_ENTRY: SchemaVersion = SchemaVersion(4);
+    pub(crate) const BUDGET_IN_ENTRY: SchemaVersion = SchemaVersion(4);
     /// The first in which an item may require a buyer.
     pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
     /// The first in which a deletion may depend on a revision.
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
     /// Leaders return the timings of traced requests.
-    #[doc(hidden)]
     pub const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
     /// The first with tokens, webhooks, seats, carts, waiting lists and draws.
-    #[doc(hidden)]
     pub const FIFTH: SchemaVersion = SchemaVersion(5);
     /// The first with tagged values, shipments, counts, replacements and bundles.
-    #[doc(hidden)]
     pub const SIXTH: SchemaVersion = SchemaVersion(6);
     /// The first with returns after shipment, an item's retention, and paid sales.
-    #[doc(hidden)]
     pub const SEVENTH: SchemaVersion = SchemaVersion(7);
     /// The first in which the key of an order keeps its verdict as long as a sale.
-    #[doc(hidden)]
     pub const EIGHTH: SchemaVersion = SchemaVersion(8);
     /// The first in which an order knows its exchanged units and its erased lines.
-    #[doc(hidden)]
     pub const NINTH: SchemaVersion = SchemaVersion(9);
     /// The first in which a line is local in any region whose only bucket is on the home shard.
-    #[doc(hidden)]
     pub const TENTH: SchemaVersion = SchemaVersion(10);
     /// The first in which the regions of one shard share a shelf.
-    #[doc(hidden)]
     pub const ELEVENTH: SchemaVersion = SchemaVersion(11);
 
     /// Returns the message for a feature `what` that needs a newer version than this active one.
@@ -108,7 +99,6 @@ impl fmt::Display for SchemaVersion {
 
 /// The versions that a node reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SchemaRange {
     /// The oldest.
     pub oldest: SchemaVersion,

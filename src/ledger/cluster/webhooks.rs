@@ -91,7 +91,6 @@ pub enum WebhookFailure {
     OtherCluster,
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns all tenants' webhooks. Only shard 0 has any.
     pub fn webhooks(&self) -> impl Iterator<Item = &WebhookRecord> {

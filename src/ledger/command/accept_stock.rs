@@ -6,7 +6,6 @@ use crate::stock::Parcel;
 
 /// Accepts stock up to the donor's cumulative counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct AcceptStock {
     /// The receiver.
     pub to: BucketRef,

@@ -37,7 +37,6 @@ pub struct Adjust {
 
 /// The kind and size of an adjustment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Change {
     /// Adds units.
     Raise(u64),

@@ -4,7 +4,6 @@ use super::prelude::*;
 
 /// Reports a copy's state (home shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct CopyAnswered {
     /// The item.
     pub item: ItemRef,
@@ -16,7 +15,6 @@ pub struct CopyAnswered {
 
 /// The state of a shard's copy of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum CopyState {
     /// The copy exists.
     Applied {

@@ -4,7 +4,6 @@ use super::prelude::*;
 
 /// Identifies the item for each step of a deletion (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Delete {
     /// The item.
     pub name: ItemName,

@@ -4,7 +4,6 @@ use super::prelude::*;
 
 /// Erases a deleted item's holds and receipts on a copy's shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct EraseCopy {
     /// The item.
     pub item: ItemRef,

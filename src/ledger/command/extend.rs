@@ -6,7 +6,6 @@ use crate::holds::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus};
 
 /// Moves a hold's deadline to now + ttl (never earlier than it was), within its budget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Extend {
     /// The hold.
     pub hold: HoldId,
@@ -44,7 +43,6 @@ impl Handler for Extend {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Checks an extension without regard to a cart's lines.
     fn check_own_extension(&self, extend: &Extend) -> Checked<(HoldRef<'_>, Transition)> {

@@ -67,7 +67,6 @@ impl<End: KeyEnd> Handler<End> for FinalEnd {
 
 impl Void {
     /// Returns the plain or the final command.
-    #[doc(hidden)]
     pub fn command(self, is_final: bool) -> Command {
         if is_final { Command::FinalVoid(self) } else { Command::Void(self) }
     }

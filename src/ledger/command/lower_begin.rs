@@ -8,7 +8,6 @@ use crate::holds::item::total::TotalDelta;
 /// Starts a lowering: bucket 0 earmarks free and arriving units, up to the number needed (home
 /// shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct LowerBegin {
     /// The item.
     pub name: ItemName,

@@ -8,7 +8,6 @@ use crate::holds::item::total::TotalDelta;
 
 /// Identifies the lowering to commit or abort (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct LowerEnd {
     /// The item.
     pub name: ItemName,

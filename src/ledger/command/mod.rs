@@ -158,7 +158,7 @@ pub(crate) trait Handler<Args = Self> {
 macro_rules! commands {
     ($($(#[doc = $doc:literal])* $(#[serde($serde:meta)])? $(#[cfg($cfg:meta)])?
         $since:literal $variant:ident($args:ty),)*) => {
-        /// A command to the ledger. `format/frozen/codec.rs` has its encoding.
+        /// A command to the ledger. `format/positional/codec.rs` has its encoding.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(remote = "Self")]
         pub enum Command {
@@ -369,7 +369,6 @@ impl Command {
 impl Ledger {
     /// Checks a command against applied state, without changing anything. Receipts are always
     /// checked before stock.
-    #[doc(hidden)]
     pub fn precheck(&self, command: &Command) -> Precheck {
         command.check(self).into()
     }

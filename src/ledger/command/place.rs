@@ -200,8 +200,7 @@ impl Handler for Place {
 
 impl Ledger {
     /// Like [`Ledger::precheck`] for a placement, reusing hashes from [`Ledger::prefetch_places`].
-    #[doc(hidden)]
-    pub fn precheck_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
+    pub(crate) fn precheck_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
         let Prefetched(hashes) = prefetched;
         let hashes = hashes.unwrap_or_else(|| self.hashes(place.buyer, place.key));
         self.check_place(place, hashes).map(|plan| plan.demand).into()

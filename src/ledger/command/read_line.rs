@@ -25,7 +25,6 @@ impl Handler for ReadLine {
 
 impl Ledger {
     /// Returns a line's hold, if this replica has it.
-    #[doc(hidden)]
     pub fn line_view(&self, line: &LineRef) -> Option<Box<HoldView>> {
         let at = self.locate_line(line)?;
         self.view_at(RecordAddress { bucket: at.bucket, slot: at.slot, sequence: at.sequence? })

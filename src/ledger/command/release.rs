@@ -8,7 +8,6 @@ use crate::shop::cart::RECOVERY_NOTE;
 
 /// Gives a hold's units back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Release {
     /// The hold.
     pub hold: HoldId,

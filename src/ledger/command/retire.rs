@@ -4,7 +4,6 @@ use super::prelude::*;
 
 /// Deletes an item that has no open hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Retire {
     /// The item.
     pub name: ItemName,

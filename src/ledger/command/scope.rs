@@ -7,7 +7,6 @@ use crate::{BucketRef, HoldId, ItemName, ItemRef, NameRef, ShardId};
 
 /// A [`KeyScope`] that borrows its strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct ScopeRef<'a> {
     /// The item.
     pub name: NameRef<'a>,
@@ -45,7 +44,6 @@ impl ScopeRef<'_> {
 
 /// The identity by which duplicates of a command are recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum Scope<'a> {
     /// The key of a placement or void.
     Placing(ScopeRef<'a>),
@@ -82,7 +80,6 @@ impl Scope<'_> {
 
 /// A placement key with the item, region and buyer within which it is unique.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct KeyScope {
     /// The item.
     pub name: ItemName,

@@ -7,7 +7,6 @@ use crate::stock::{Parcel, SendRequest};
 
 /// Sends stock to another bucket of the item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SendStock {
     /// The donor.
     pub from: BucketRef,

@@ -9,7 +9,6 @@ use crate::holds::item::layout::{
 
 /// Changes quotas and floors, adds regions, closes and reopens them (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SetLayout {
     /// The item.
     pub name: ItemName,
@@ -109,7 +108,6 @@ impl Handler for SetLayout {
 
 impl SetLayout {
     /// Returns the rule that these regions would break on a collapsed item.
-    #[doc(hidden)]
     pub fn breach_of_collapse(
         regions: &BTreeMap<String, RegionPlan>,
         exists: impl Fn(&String) -> bool,

@@ -8,7 +8,6 @@ use crate::entry::finish::is_conserved;
 
 /// Pauses, resumes or closes an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SetMode {
     /// The item.
     pub name: ItemName,

@@ -5,7 +5,6 @@ use crate::format::page::value;
 
 /// Sets the roster (shard 0).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SetRoster {
     /// The revision that was read.
     pub if_revision: u64,

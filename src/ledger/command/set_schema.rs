@@ -6,7 +6,6 @@ use super::prelude::*;
 
 /// Raises the schema version (shard 0).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SetSchema {
     /// The new version: the active one plus one.
     pub to: SchemaVersion,

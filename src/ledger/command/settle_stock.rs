@@ -4,7 +4,6 @@ use super::prelude::*;
 
 /// Records how many units the receiver has accepted (the donor's shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SettleStock {
     /// The donor.
     pub from: BucketRef,

@@ -11,7 +11,6 @@ use crate::holds::record::{HoldRecord, RecordStatus};
 
 /// Voids a placement key, so later placements with it are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Void {
     /// The key's scope.
     pub scope: KeyScope,

@@ -120,7 +120,6 @@ enum Allowance {
     Left(u64),
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns how many holds the fast path has made since the ledger was loaded.
     pub fn placed_in_runs(&self) -> u64 {

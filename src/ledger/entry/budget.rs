@@ -11,7 +11,6 @@ use crate::{Commands, Ledger, Rule, SchemaVersion};
 /// The leader chooses the bounds and writes them into the entry, so replicas of different builds
 /// forget and sweep the same records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct EntryBudget {
     /// Records past their retention that the entry forgets.
     pub forgotten_records: u32,

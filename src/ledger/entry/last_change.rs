@@ -9,7 +9,6 @@ use crate::{Ledger, LogIndex, Rule};
 
 impl Ledger {
     /// Returns an index after which no applied entry had events, if the shard has stored one.
-    #[doc(hidden)]
     pub fn last_change(&self) -> Option<LogIndex> {
         self.last_change.page().map(|_| *self.last_change.get())
     }

@@ -15,7 +15,6 @@ use crate::format::payload::Unpacked;
 use crate::planted::{Fault, planted};
 use crate::{Answer, Commands, Ledger, LogIndex};
 
-#[doc(hidden)]
 impl Ledger {
     /// Applies an entry of the log, and returns its answers if `is_answered`.
     ///

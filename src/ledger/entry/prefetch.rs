@@ -18,12 +18,10 @@ pub const PREFETCH_MAX: usize = 64;
 
 /// The hashes computed for a command by [`Ledger::prefetch_places`].
 #[derive(Debug, Clone, Copy, Default)]
-// Released: its public shape is fixed.
 pub struct Prefetched(pub(crate) Option<KeyHashes>);
 
 /// Hashes scoped placement keys. An omitted region hashes like the default region.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct KeyHasher<'l, 'p> {
     ledger: &'l Ledger,
     /// Caches the hash of the last item and region, which consecutive placements usually share.
@@ -73,7 +71,6 @@ impl Ledger {
 
     /// Hashes placements and prefetches their memory. Fills `prefetched` with one element per
     /// input. Pass `None` for a command that is not a placement.
-    #[doc(hidden)]
     pub fn prefetch_places(
         &self,
         places: &[Option<PlaceRef<'_>>],

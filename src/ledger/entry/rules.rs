@@ -16,7 +16,6 @@ macro_rules! rules {
     ($(since $version:literal { $($(#[$doc:meta])+ $rule:ident,)+ })+) => {
         /// A behaviour that a schema version has introduced.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Rule {
             $($($(#[$doc])+ $rule,)+)+
         }
@@ -199,7 +198,6 @@ rules! {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns whether this shard has switched to a rule. It never switches back.
     #[inline]

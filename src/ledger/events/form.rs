@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::tag::TAGGED;
-use crate::format::frozen::Freeze;
 use crate::format::page::{tagged, value};
+use crate::format::positional::Freeze;
 
 /// Room for the facts of a line or a short cart.
 const USUAL_BYTES: usize = 64;

@@ -239,7 +239,6 @@ fn put_bucket(out: &mut Vec<u8>, key: BucketRef) {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Records the events of all further entries. Call [`Ledger::take_events`] after each.
     pub fn record_events(&mut self) {

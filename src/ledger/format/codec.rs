@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 /// A failure to encode or decode a record.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum CodecError {
     /// The value is malformed, exceeds the size limit or has trailing bytes.
     #[error("not a valid record: {0}")]

@@ -4,10 +4,10 @@
 //! |---|---|
 //! | `page/` | checkpoints, loading, the digest |
 //! | `payload/` | the commands of an entry |
-//! | `frozen/` | the formats of schema versions 1 to 5, and their conversions |
+//! | `positional/` | the formats of schema versions 1 to 5, and their conversions |
 //! | `codec.rs` | the envelope of all records on disk and on the wire |
 
 pub mod codec;
-pub mod frozen;
 pub(crate) mod page;
 pub mod payload;
+pub mod positional;

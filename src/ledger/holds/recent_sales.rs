@@ -145,7 +145,6 @@ impl RecentSales {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the recent sales of a tenant, or of one of its items, on this shard. Some points may
     /// be older than an hour.

@@ -60,7 +60,6 @@ impl SpreadChanges {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the changes of spread items that have not been taken.
     pub fn spread_changes(&self) -> &SpreadChanges {

@@ -194,20 +194,17 @@ impl Ledger {
     }
 
     /// Counts the holds that this shard remembers for a tenant, including those of deleted items.
-    #[doc(hidden)]
     pub fn remembered_holds(&self, tenant: &str) -> u64 {
         self.context.totals.holds.get(tenant).copied().unwrap_or(0)
     }
 
     /// Counts the retained records, which no tenant's limit bounds.
-    #[doc(hidden)]
     pub fn retained_records(&self) -> u64 {
         let [.., retained] = self.context.totals.sums;
         u64::try_from(retained).unwrap_or(u64::MAX)
     }
 
     /// Returns the names of up to `limit` of a tenant's items with holds here, the busiest first.
-    #[doc(hidden)]
     pub fn busiest_items(&self, tenant: &str, limit: usize) -> Vec<(ActivityRank, String)> {
         let tenant_hash = xxh3_64(tenant.as_bytes());
         let bound = |minute| {

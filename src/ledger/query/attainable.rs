@@ -19,7 +19,6 @@ pub struct Attainable {
     pub allowed: Option<u64>,
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the bounds on a placement without options, or `None` for an unknown item or region.
     pub fn attainable(

@@ -115,7 +115,6 @@ impl Ledger {
     }
 
     /// Recounts a few hundred holds, starting at a bucket and slot.
-    #[doc(hidden)]
     pub fn recount_step(
         &self,
         name: NameRef<'_>,

@@ -32,7 +32,6 @@ impl CatalogFigures {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Iterates over the tenants that have items here, in order.
     pub fn tenants_with_items(&self) -> impl Iterator<Item = &str> {

@@ -20,7 +20,6 @@ const DUTIES_MAX: usize = 1_000;
 
 /// A position in the lists of buckets and items with duties. Each list wraps around independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-// Released: its public shape is fixed.
 pub struct DutyCursor {
     bucket: Option<BucketRef>,
     item: Option<ItemRef>,
@@ -51,7 +50,6 @@ impl Bucket {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     pub(crate) fn levels(&self, item: ItemRef) -> Option<Levels> {
         let key = item;

@@ -21,7 +21,6 @@ const ANSWERS_MAX: usize = 10_001;
 
 impl Ledger {
     /// Answers a query from applied state, at applied ledger time.
-    #[doc(hidden)]
     pub fn run_query(&self, query: &Query) -> Found {
         self.find(query).unwrap_or(Found::NotFound)
     }
@@ -84,7 +83,6 @@ impl Ledger {
     }
 
     /// Returns whether a placing key has a record here. Filed keys have none.
-    #[doc(hidden)]
     pub fn knows_key(&self, scope: ScopeRef<'_>) -> bool {
         let found = self.locate(self.hashes(scope.buyer, scope.key), scope);
         found.is_ok_and(|(location, ..)| location.sequence.is_some())
@@ -114,7 +112,6 @@ impl Ledger {
     }
 
     /// Returns up to `limit` names of items at home here that begin with `prefix`, in order.
-    #[doc(hidden)]
     pub fn names_at_home(
         &self,
         tenant: &str,
@@ -135,7 +132,6 @@ impl Ledger {
     }
 
     /// Returns an item's stock on this shard, and the other shards that have buckets of it.
-    #[doc(hidden)]
     pub fn stock_here(&self, name: NameRef<'_>) -> Option<(Availability, BTreeSet<ShardId>)> {
         let (key, item) = self.named(name)?;
         let shards = item.record.layout.iter().map(|bucket| bucket.shard);

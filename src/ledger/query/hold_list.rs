@@ -31,7 +31,6 @@ pub struct HoldListStep {
 
 impl Found {
     /// Makes a page of a search for one hold more than `limit`.
-    #[doc(hidden)]
     pub fn page_of_holds(mut holds: Vec<HoldView>, limit: usize) -> Found {
         let more = holds.len() > limit;
         holds.truncate(limit);
@@ -41,7 +40,6 @@ impl Found {
 
 impl Ledger {
     /// Returns whether an item has too many records on this shard for one read.
-    #[doc(hidden)]
     pub fn has_long_hold_list(&self, name: NameRef<'_>) -> bool {
         let Some((key, _)) = self.named(name) else { return false };
         let counts = self.buckets_of(key).map(|bucket| &bucket.holds.counts);
@@ -50,7 +48,6 @@ impl Ledger {
     }
 
     /// Reads a bounded number of records for a page.
-    #[doc(hidden)]
     pub fn hold_list_step(&self, listing: HoldListing<'_>) -> HoldListStep {
         let HoldListing { name, state, after, limit } = listing;
         let Some(item) = self.named(name) else { return HoldListStep::default() };

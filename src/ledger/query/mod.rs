@@ -204,7 +204,6 @@ pub enum Duty {
 
 /// An item's buckets on one shard, read at once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Levels {
     /// The item.
     pub item: ItemRef,
@@ -228,7 +227,6 @@ pub struct Levels {
 
 /// A bucket's stock level and counters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Level {
     /// The bucket.
     pub bucket: BucketId,
@@ -270,7 +268,6 @@ impl Level {
 
 /// The cumulative transfer counters between a bucket and one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct PairLevel {
     /// The other bucket.
     pub peer: BucketId,
@@ -299,7 +296,6 @@ pub enum Receipt {
 
 /// An item that cannot be reserved, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SoldOutItem {
     /// The item's name within its tenant.
     pub item: String,
@@ -354,7 +350,6 @@ pub struct StockFacts {
 
 /// One bucket's stock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct BucketStock {
     /// The bucket.
     pub bucket: BucketId,

@@ -60,7 +60,6 @@ pub struct FoundHolds {
 
 impl Ledger {
     /// Searches from `from` on for a bounded time. The result's `next` is greater than `from`.
-    #[doc(hidden)]
     pub fn search_holds(&self, search: HoldSearch<'_>, from: &SearchPoint) -> FoundHolds {
         let HoldSearch { tenant, item: only, buyer, state, only_unshipped } = search;
         let filter = HoldFilter { buyer, state };

@@ -9,7 +9,6 @@ use crate::{DEFAULT_REGION, ItemRef, Ledger, Mode, PauseReason, SoldOutItem};
 
 /// The result of one step through a tenant's items.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct SoldOutStep {
     /// The items that their own stock or mode takes off sale, by name.
     pub items: Vec<SoldOutItem>,
@@ -24,7 +23,6 @@ pub struct SoldOutStep {
 
 impl Ledger {
     /// Visits a bounded number of a tenant's items that follow `after`.
-    #[doc(hidden)]
     pub fn sold_out_step(&self, tenant: &str, after: Option<&str>) -> SoldOutStep {
         let mut step = SoldOutStep::default();
         let mut items = self.items_of_tenant(tenant, after);

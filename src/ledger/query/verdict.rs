@@ -2,7 +2,6 @@
 
 use crate::{BucketRef, ItemRef, Ledger, NameRef, RegionOrdinal};
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the revision that the copies of a spread item must have. Returns `None` unless this
     /// is the item's home, and a verdict can decide its refusals: it has no pool and no draw.

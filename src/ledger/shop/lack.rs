@@ -32,7 +32,6 @@ impl Lack {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the lack for which a command was refused. Returns `None` if this shard does not have
     /// the bucket, or if no stock would help.

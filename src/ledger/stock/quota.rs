@@ -11,7 +11,6 @@ use super::{PerBucket, level_down, sum};
 
 /// The quota, the floor and the number of buckets of one region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct RegionPlan {
     /// The region's share of the total. All quotas sum to the total at the item's creation, and to
     /// at most the total later.

@@ -112,7 +112,6 @@ impl AccessTable {
 }
 
 /// A node's tokens, tenants and limits. Opaque outside this crate.
-// Released: its public shape is fixed.
 pub struct AccessControl {
     table: RwLock<AccessTable>,
     /// Counts changes of mode, tokens and tenants. At 0, requests take no lock.

@@ -46,7 +46,6 @@ impl AccessReport {
 
 /// The access state of a cluster's members. Opaque outside this crate.
 #[derive(Debug, Default)]
-// Released: its public shape is fixed.
 pub struct AccessSurvey {
     /// Every member, with its report if it has responded.
     pub(crate) reports: BTreeMap<NodeId, Option<AccessReport>>,

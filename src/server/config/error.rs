@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 /// The source of a configuration value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum ConfigSource {
     /// The TOML file.
     File,
@@ -27,7 +26,6 @@ impl fmt::Display for ConfigSource {
 
 /// One error in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum ConfigFault {
     /// The file cannot be read.
     #[error("cannot read {path}: {why}")]
@@ -83,7 +81,6 @@ pub enum ConfigFault {
 /// All errors in a configuration, in the order of their sources.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the configuration is not valid{}", bullet_list(.faults))]
-// Released: its public shape is fixed.
 pub struct ConfigError {
     /// The faults; at least one.
     pub faults: Vec<ConfigFault>,

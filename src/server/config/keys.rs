@@ -373,7 +373,6 @@ keys! {
 
 keyword_enum! {
     /// The verbosity of a node's log. Each level includes those before it.
-    // Released: its public shape is fixed.
     pub LogLevel {
         /// Failures.
         Error = "error",
@@ -390,7 +389,6 @@ keyword_enum! {
 
 keyword_enum! {
     /// An option that is on or off.
-    // Released: its public shape is fixed.
     pub Switch {
         /// Enabled.
         On = "on",
@@ -401,7 +399,6 @@ keyword_enum! {
 
 keyword_enum! {
     /// The format of log messages.
-    // Released: its public shape is fixed.
     pub LogFormat {
         /// Plain text.
         Text = "text",

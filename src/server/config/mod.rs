@@ -152,12 +152,6 @@ impl NodeConfig {
         }
         text
     }
-
-    /// Lists the keys whose value differs from that in `other`, as `section.key` and this value.
-    pub(crate) fn differences(&self, other: &NodeConfig) -> Vec<(String, String)> {
-        let differing = KEYS.iter().filter(|key| (key.get)(self) != (key.get)(other));
-        differing.map(|key| (key.path(), (key.get)(self).to_string())).collect()
-    }
 }
 
 const FILE_HEAD: &str = "\
@@ -176,7 +170,7 @@ fn comment(lines: &[&str]) -> String {
 
 impl HttpSection {
     /// Returns how many threads serve HTTP: `threads`, or half of this machine's cores, at least 1.
-    pub(crate) fn thread_count(&self) -> usize {
+    pub fn thread_count(&self) -> usize {
         if self.threads > 0 {
             return usize::from(self.threads);
         }
@@ -190,14 +184,14 @@ impl HttpSection {
     }
 
     /// Returns the address for clients: `advertise`, or else the listening address.
-    pub(crate) fn advertised(&self) -> String {
+    pub fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
 
 impl PeerSection {
     /// Returns the address for peers: `advertise`, or else the listening address.
-    pub(crate) fn advertised(&self) -> String {
+    pub fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
@@ -212,7 +206,7 @@ impl RaftSection {
 
 impl BatchSection {
     /// Returns the queue capacity reserved for confirm, release and extend.
-    pub(crate) fn finish_lane(&self) -> usize {
+    pub fn finish_lane(&self) -> usize {
         self.queue_max * usize::from(self.finish_lane_percent) / 100
     }
 }

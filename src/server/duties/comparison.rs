@@ -74,7 +74,6 @@ fn judge(voters: usize, reported: &BTreeMap<NodeId, u128>) -> DigestVerdict {
 }
 
 /// The task that compares one shard's replicas. Every node runs one per shard.
-// Released: its public shape is fixed.
 pub struct Comparison {
     shard: ShardHandle,
     router: Arc<Router>,

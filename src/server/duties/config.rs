@@ -6,7 +6,6 @@ use holdfast_ledger::NodeId;
 
 /// The thresholds and intervals of a shard's background duties.
 #[derive(Debug, Clone, Copy)]
-// Released: its public shape is fixed.
 pub struct MaintenanceConfig {
     /// A checkpoint is due after this many bytes of log.
     pub checkpoint_log_bytes: u64,

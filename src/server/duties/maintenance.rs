@@ -25,7 +25,6 @@ const CLEAN_UP_AFTER: Duration = Duration::from_secs(10);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maintenance task. Every node runs one per shard.
-// Released: its public shape is fixed.
 pub struct Maintenance {
     shard: ShardHandle,
     router: Arc<Router>,

@@ -19,7 +19,7 @@ use super::readers::ReaderLimit;
 use super::removal::RemovalDelay;
 use super::retention::{EventLoss, complete_after, kept_by_each, loss_warning};
 use super::scan::{EventEncoder, EventScanner, ScanOutcome, ScanRequest};
-use crate::routing::{HistoryReader, Router};
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
 use crate::storage::Identity;
 use crate::storage::events::{EventFigures, EventStore};
@@ -38,7 +38,6 @@ const FRUITLESS_SCANS_MAX: usize = 32;
 
 /// A node's reader of events. It has no public methods; use `GET /v1/events`.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct EventFeed {
     pub(crate) readers: Arc<ReaderLimit>,
     scanner: EventScanner,
@@ -79,11 +78,6 @@ impl EventFeed {
             served: AtomicU64::new(0),
             expired: AtomicU64::new(0),
         }))
-    }
-
-    /// Returns the history of the same node, for a wrapper that passes only the feed on.
-    pub(crate) fn history(&self) -> HistoryReader {
-        HistoryReader(Arc::clone(&self.peers.router))
     }
 
     pub(crate) fn store(&self) -> &Arc<EventStore> {

@@ -76,7 +76,6 @@ use std::time::Duration;
 
 /// The size limits and timeouts of the HTTP server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Limits {
     /// The largest body, in bytes. Up to four times as much is read and discarded, so that the
     /// caller can read the 413.

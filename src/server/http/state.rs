@@ -36,7 +36,6 @@ use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
 use crate::webhook::NodeWebhooks;
 
 /// The state that all requests to one node share.
-// Released: its public shape is fixed.
 pub struct HttpState {
     /// For response bodies that outlive their handler.
     pub(super) this: Weak<HttpState>,
@@ -142,7 +141,6 @@ pub fn empty_handler_router() -> Router {
 }
 
 impl HttpState {
-    #[doc(hidden)]
     pub fn of_node(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
         let access = node.access().unwrap_or_else(open);

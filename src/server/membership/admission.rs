@@ -16,7 +16,6 @@ use crate::runtime::Instant;
 
 /// A new machine's request to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct JoinClaim {
     /// The token.
     pub token: String,
@@ -35,7 +34,6 @@ pub struct JoinClaim {
 
 /// The result of a successful [`JoinClaim`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Admission {
     /// The node's id.
     pub node: NodeId,

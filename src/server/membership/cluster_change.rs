@@ -11,7 +11,6 @@ pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// An operator's request to change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum ClusterChange {
     /// Issues a join token for a new machine.
     Add {
@@ -125,7 +124,6 @@ impl ClusterChange {
 
 /// The result of an accepted change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum ClusterChangeOutcome {
     /// The plan of a dry run.
     Planned(ClusterChangePlan),
@@ -137,7 +135,6 @@ pub enum ClusterChangeOutcome {
 
 /// An operation that is recorded in the roster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct StartedOperation {
     /// The operation.
     pub id: u64,
@@ -151,7 +148,6 @@ pub struct StartedOperation {
 
 /// The failure of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum ClusterChangeError {
     /// The change would break a rule. Nothing was changed.
     Rule(RuleViolation),
@@ -180,7 +176,6 @@ impl From<RuleViolation> for ClusterChangeError {
 
 /// The expected effects of a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct ClusterChangePlan {
     /// A description of each step.
     pub steps: Vec<String>,
@@ -190,7 +185,6 @@ pub struct ClusterChangePlan {
 
 /// A rule that a change would break.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct RuleViolation {
     /// The rule's name.
     pub name: &'static str,

@@ -19,7 +19,7 @@ use super::report::{ClusterView, quorum};
 impl ClusterChange {
     /// Returns whether this change preempts the running operation. It does if it removes the node
     /// that the operation adds or waits for, or undrains the node that is being drained.
-    pub fn supersedes(&self, running: &NodeOperation, view: &ClusterView) -> bool {
+    pub(crate) fn supersedes(&self, running: &NodeOperation, view: &ClusterView) -> bool {
         if let ClusterChange::Remove { node, .. } = *self {
             return (brings_in(running) && node == running.node) || waits_for(running, node, view);
         }

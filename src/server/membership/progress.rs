@@ -18,7 +18,6 @@ const LAG_MAX: u64 = 256;
 
 /// The progress of one step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct StepView {
     /// The step.
     pub step: OperationStep,

@@ -62,7 +62,6 @@ enum ReconcileObstacle {
 }
 
 /// The task that reconciles one shard's membership. Every node runs one per shard.
-// Released: its public shape is fixed.
 pub struct Reconciler {
     shard: ShardHandle,
     coordinator: Arc<Coordinator>,

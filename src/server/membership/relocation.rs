@@ -29,7 +29,6 @@ const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(10);
 
 /// A member that runs at another peer address than the recorded one, while shard 0 is paused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UnrecordedMove {
     /// The member.
     pub node: NodeId,
@@ -41,7 +40,6 @@ pub struct UnrecordedMove {
 
 /// The result of an operator's confirmation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ConfirmedMove {
     /// The new peer address as the node spells it, which is how the roster will have it.
     pub peer_addr: String,

@@ -9,7 +9,6 @@ use crate::routing::MemberSpec;
 
 /// A node's membership, as another node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum MemberStatus {
     /// The node is not known to have left.
     Member,

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 /// One node's report on its replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct NodeReport {
     /// Whether the node stands for election.
     pub stands: bool,
@@ -20,7 +19,6 @@ pub struct NodeReport {
 
 /// The state of one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct ReplicaReport {
     /// The shard.
     pub shard: ShardId,
@@ -45,7 +43,6 @@ pub struct ReplicaReport {
 
 /// The input to membership decisions: the roster and the nodes' reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct ClusterView {
     /// The roster.
     pub roster: Roster,
@@ -68,18 +65,18 @@ impl ClusterView {
     }
 
     /// Returns the numbers of all shards.
-    pub fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+    pub(crate) fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.shards).map(ShardId)
     }
 
     /// Returns whether a node answered.
-    pub fn is_alive(&self, node: NodeId) -> bool {
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
         self.told.contains_key(&node)
     }
 
     /// Returns the schema versions that a node reads, or `None` if it did not respond. A build that
     /// reports no range reads only the first version.
-    pub fn reads_of(&self, node: NodeId) -> Option<SchemaRange> {
+    pub(crate) fn reads_of(&self, node: NodeId) -> Option<SchemaRange> {
         let first = || SchemaRange::up_to(SchemaVersion::FIRST);
         let says = self.reads.get(&node).copied();
         says.or_else(|| self.is_alive(node).then(first))

@@ -74,7 +74,6 @@ impl StoppedNode {
 
 /// The reason a node stopped without being asked to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct StopReason {
     /// A message for the operator.
     pub why: String,
@@ -84,7 +83,6 @@ pub struct StopReason {
 }
 
 /// Owns a node's phase and performs its transitions. Shared by all threads.
-// Released: its public shape is fixed.
 pub struct NodeController {
     pub(super) config: NodeConfig,
     pub(super) parts: Parts,
@@ -139,8 +137,7 @@ impl NodeController {
     /// # Errors
     ///
     /// [`NodeError`], whose message names the remedy. No data is changed.
-    #[doc(hidden)]
-    pub async fn open_with(
+    pub async fn open(
         config: NodeConfig,
         parts: Parts,
         main_thread: Spawner,
@@ -433,7 +430,6 @@ impl NodeController {
     }
 
     /// Changes a shard's ledger outside the log, to test divergence handling.
-    #[doc(hidden)]
     pub fn corrupt_for_test(
         &self,
         shard: usize,

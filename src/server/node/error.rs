@@ -7,7 +7,6 @@ const FULL_DISK_ADVICE: &str = ". The disk is full: free space and start again; 
 
 /// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum NodeError {
     /// The data directory cannot be used.
     #[error(transparent)]

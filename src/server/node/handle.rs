@@ -45,7 +45,6 @@ const TIMER_MARGIN: Duration = Duration::from_millis(1);
 
 /// The HTTP layer's handle to a node.
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct NodeHandle(pub Arc<NodeController>);
 
 impl NodeHandle {
@@ -258,15 +257,7 @@ impl NodeApi for NodeHandle {
         })
     }
 
-    fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
-        self.adopt_under(offer, HomeRule::Item)
-    }
-
-    fn adopt_under(
-        &self,
-        offer: Adopt,
-        rule: HomeRule,
-    ) -> BoxFuture<'static, Result<Adopted, String>> {
+    fn adopt(&self, offer: Adopt, rule: HomeRule) -> BoxFuture<'static, Result<Adopted, String>> {
         self.run_to_completion(|controller| async move { controller.adopt(offer, rule).await })
     }
 

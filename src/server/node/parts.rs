@@ -12,22 +12,17 @@ use crate::storage::pages::{PageStore, SledPages};
 use crate::storage::{Disk, PageWorker};
 
 /// Returns the spawner for a shard's tasks.
-// Released: its public shape is fixed.
 pub type PlaceOf = Arc<dyn Fn(ShardId) -> std::io::Result<Spawner> + Send + Sync>;
 /// Opens the page store of a shard in this directory.
-// Released: its public shape is fixed.
 pub type PagesOf =
     Arc<dyn Fn(ShardId, PathBuf) -> std::io::Result<Arc<dyn PageStore>> + Send + Sync>;
 /// Creates the network for an identity.
-// Released: its public shape is fixed.
 pub type NetworkOf = Arc<dyn Fn(LocalIdentity) -> Network + Send + Sync>;
 /// Generates sixteen random bytes.
-// Released: its public shape is fixed.
 pub type Random = Arc<dyn Fn() -> [u8; 16] + Send + Sync>;
 
 /// The replaceable parts of a node.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct Parts {
     /// The disk that holds the identity and the log.
     pub disk: Arc<dyn Disk>,

@@ -111,7 +111,6 @@ impl NodeController {
     /// # Errors
     ///
     /// [`NodeError`] if `origin` is invalid.
-    #[doc(hidden)]
     pub fn simulate_webhooks(
         self: &Arc<Self>,
         state: &crate::http::HttpState,

@@ -10,7 +10,6 @@ use crate::runtime::Instant;
 
 /// The reason that a call has no answer. The variant shows whether the peer may have acted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum PeerError {
     /// The call never reached the peer's service.
     #[error("not sent: {0}")]
@@ -69,7 +68,6 @@ impl Call {
 /// The future answer to a call. Dropping it does not cancel the call.
 #[derive(Debug)]
 #[must_use = "a call without its answer has an unknown outcome"]
-// Released: its public shape is fixed.
 pub struct Pending {
     answer: oneshot::Receiver<CallResult>,
 }

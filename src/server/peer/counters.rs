@@ -12,7 +12,6 @@ macro_rules! counters {
 
         /// A snapshot of the counters of one [`Network`](super::Network) since its creation.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-        // Released: its public shape is fixed.
         pub struct PeerCounters {
             $($(#[$doc])* pub $name: u64,)+
         }

@@ -21,7 +21,6 @@ const REASON_BYTES_MAX: usize = 512;
 /// The class of traffic on a connection. Lanes never share a connection, so a long append or a
 /// snapshot cannot delay a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Lane {
     /// Votes and heartbeats.
     Vote,
@@ -36,7 +35,6 @@ pub enum Lane {
 /// A node and its write-ahead log. The same node id with another log is a different peer, so that a
 /// wiped node never votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct PeerId {
     /// The node.
     pub node: NodeId,
@@ -52,7 +50,6 @@ impl fmt::Display for PeerId {
 
 /// The identity that this node presents to its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct LocalIdentity {
     /// The cluster.
     pub cluster_id: [u8; 16],
@@ -62,7 +59,6 @@ pub struct LocalIdentity {
 
 /// The address and expected identity of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Address {
     /// The expected node id.
     pub node: NodeId,
@@ -81,7 +77,6 @@ impl Address {
 
 /// The caller's first frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Hello {
     /// The protocol version. It occupies the first two bytes in every version.
     pub version: u16,

@@ -16,7 +16,6 @@ pub(crate) fn transmission_time(bytes: usize) -> Duration {
 
 /// The largest body of one frame on each lane, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct LaneBytes {
     /// Votes and heartbeats.
     pub vote: usize,
@@ -42,7 +41,6 @@ impl LaneBytes {
 
 /// The limits on a node's peer connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct PeerLimits {
     /// The largest body of a frame, by lane. Below 4 GiB.
     pub frame_bytes_max: LaneBytes,

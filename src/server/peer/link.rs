@@ -31,7 +31,6 @@ use crate::runtime::{self, Instant};
 /// The calling side of one (peer, shard, lane). Clones share one connection; when the last is
 /// dropped, the link closes.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct Link {
     handle: Arc<LinkHandle>,
 }

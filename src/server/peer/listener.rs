@@ -26,7 +26,6 @@ use crate::runtime;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A listening socket for peers. Dropping it calls [`Listener::close`].
-// Released: its public shape is fixed.
 pub struct Listener {
     shared: Arc<ListenerShared>,
     local: String,

@@ -60,7 +60,6 @@ use link::Dialling;
 
 /// One node's network endpoint. Clones share their counters.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct Network {
     inner: Arc<NetworkShared>,
 }

@@ -12,11 +12,9 @@ use super::frame::{Frame, FrameRole};
 use super::hello::{Hello, reason_bytes};
 
 /// Spawns a connection's I/O on a chosen runtime, such as a shard's.
-// Released: its public shape is fixed.
 pub type Spawner = Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>;
 
 /// Accepts or refuses inbound connections.
-// Released: its public shape is fixed.
 pub trait ConnectionHandler: Send + Sync + 'static {
     /// Opens a conversation with a peer whose cluster, version and target node match. The
     /// implementation checks the node id and log uuid against its members.
@@ -30,7 +28,6 @@ pub trait ConnectionHandler: Send + Sync + 'static {
 }
 
 /// The handler and the runtime for an accepted connection.
-// Released: its public shape is fixed.
 pub struct AcceptedConnection {
     /// Handles the calls.
     pub conversation: Box<dyn Conversation>,
@@ -39,7 +36,6 @@ pub struct AcceptedConnection {
 }
 
 /// Handles the calls of one connection.
-// Released: its public shape is fixed.
 pub trait Conversation: Send {
     /// Handles the next call. Must not block. The answer may be sent later, from any thread and in
     /// any order.
@@ -50,7 +46,6 @@ pub trait Conversation: Send {
 }
 
 /// The handle for answering one call. Dropping it unused reports an unknown outcome to the caller.
-// Released: its public shape is fixed.
 pub struct ReplyTo {
     replies: Arc<ReplyQueue>,
     correlation: u64,

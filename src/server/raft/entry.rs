@@ -23,7 +23,6 @@ openraft::declare_raft_types!(
 /// A member as recorded in membership entries. Peers accept votes and appends only from a recorded
 /// pair of node id and log uuid.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Member {
     /// The uuid of the member's log.
     pub log_uuid: [u8; 16],

@@ -15,7 +15,6 @@ use crate::storage::CheckpointHeader;
 
 /// A vote stored in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-// Released: its public shape is fixed.
 pub struct StoredVote {
     /// The candidate and its term.
     pub leader: LeaderId,
@@ -37,7 +36,6 @@ impl StoredVote {
 
 /// The membership stored in a checkpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct StoredMembers {
     /// The voters.
     pub voters: BTreeSet<NodeId>,

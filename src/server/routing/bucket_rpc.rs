@@ -7,7 +7,8 @@
 
 use holdfast_ledger::format::codec;
 use holdfast_ledger::{
-    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs, format::frozen,
+    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs,
+    format::positional,
 };
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +83,7 @@ pub(crate) enum BucketResponse {
         credits: Vec<(BucketId, u64)>,
     },
     /// The item, or `None` if it does not exist.
-    Layout(#[serde(with = "frozen::old_form")] Option<Box<ItemView>>),
+    Layout(#[serde(with = "positional::old_form")] Option<Box<ItemView>>),
     /// This node does not lead the shard with a fresh quorum.
     NotHere,
 }
@@ -90,7 +91,6 @@ pub(crate) enum BucketResponse {
 /// The priority of a dry bucket within its item; lower goes first. The bucket reports it, so it is
 /// the same on every node and stable during the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Rank {
     /// The shard's ledger time when the oldest waiter arrived.
     pub since: UnixMs,
@@ -100,7 +100,6 @@ pub struct Rank {
 
 /// The amount of stock that a bucket requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct TransferRequest {
     /// The units requested.
     pub wanted: u64,

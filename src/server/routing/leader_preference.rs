@@ -10,7 +10,6 @@ use holdfast_ledger::{NodeId, ShardId};
 
 /// The voters, and which of them may lead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct LeaderPreference {
     /// Every voter, in the order of their ids.
     pub voters: BTreeSet<NodeId>,

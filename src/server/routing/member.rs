@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 /// A member of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct MemberSpec {
     /// The node's id.
     pub node: NodeId,

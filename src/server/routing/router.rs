@@ -115,14 +115,6 @@ impl Router {
         &self.shards
     }
 
-    /// Drops the pending calls of a thread that serves no more requests.
-    pub(crate) fn leave_thread(&self) {
-        let calls = THREAD_CALLS.with_borrow_mut(|threads| threads.remove(&self.id));
-        if let Some(calls) = calls.and_then(|calls| calls.upgrade()) {
-            self.threads.lock().retain(|other| !Arc::ptr_eq(other, &calls));
-        }
-    }
-
     /// Returns this thread's pending calls, and creates them if the thread has a new runtime.
     pub(crate) fn pending_calls(&self) -> Arc<PendingCalls> {
         THREAD_CALLS.with_borrow_mut(|threads| {

@@ -33,7 +33,6 @@ use crate::transfer::{Balancer, Delivery, StockExchange, StockPolicy, TransferLi
 
 /// The entrance for all requests to a running node. Shared by all threads.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct Service {
     pub(crate) router: Arc<Router>,
     pub(crate) exchange: Arc<StockExchange>,
@@ -102,7 +101,6 @@ impl Service {
     /// 3. Find the shard, after learning the layouts that this node lacks.
     /// 4. Answer a local read that step 2 has left, because it needs the history or a layout.
     /// 5. Ask the shard's leader, on this node or another.
-    #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, request: Request) -> Reply {
         let Request { mut statement, deadline, consistency, mut hop } = request;
         let router = &self.router;
@@ -173,7 +171,6 @@ impl Service {
     }
 
     /// Answers each request, in order. The deadline and hop of the first apply to all.
-    #[doc(hidden)]
     pub async fn serve_all(self: Arc<Self>, mut requests: Vec<Request>) -> Vec<Reply> {
         let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
         if self.router.directory.has_collapsed() {

@@ -20,7 +20,6 @@ type LetIn = Box<dyn Fn() -> Option<Box<dyn Conversation>> + Send>;
 
 /// The conversation with a non-member. It becomes a member's conversation without reconnecting,
 /// because a new node may connect before this node has learned of its admission.
-// Released: its public shape is fixed.
 pub struct Lobby {
     service: Arc<Service>,
     peer: PeerId,

@@ -34,7 +34,6 @@ pub(crate) use items::lowering::Adjusted;
 pub(crate) use items::{ItemError, ItemSteps};
 pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
-pub(crate) use node_api::{CANNOT_JOIN, NO_NODES};
 pub use peers::ForwardConversation;
 pub(crate) use peers::respond;
 pub use progress::NodeProgress;

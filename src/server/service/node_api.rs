@@ -129,7 +129,6 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 
     /// Returns the access to the sold-out verdicts of a running node.
-    #[doc(hidden)]
     fn verdicts(&self) -> Option<VerdictReader> {
         None
     }
@@ -153,19 +152,7 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Runs the first step of `cluster init`: an empty node takes the offered identity, creates its
     /// log and returns the log's UUID. The call is idempotent.
-    fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>>;
-
-    /// As [`NodeApi::adopt`], for any rule. The default knows only the implied one.
-    fn adopt_under(
-        &self,
-        offer: Adopt,
-        rule: HomeRule,
-    ) -> BoxFuture<'static, Result<Adopted, String>> {
-        if rule.is_implied() {
-            return self.adopt(offer);
-        }
-        Box::pin(async { Err("this program's node cannot be founded with --shop".to_owned()) })
-    }
+    fn adopt(&self, offer: Adopt, rule: HomeRule) -> BoxFuture<'static, Result<Adopted, String>>;
 
     /// Runs the second step of `cluster init`: opens the shards with these members. Each shard's
     /// preferred leader initialises its Raft group.
@@ -232,14 +219,13 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 }
 
-pub(crate) const CANNOT_JOIN: &str = "this node cannot join a cluster";
+const CANNOT_JOIN: &str = "this node cannot join a cluster";
 
 /// The error of membership calls on a node without a cluster.
-pub(crate) const NO_NODES: &str = "this node belongs to no cluster";
+const NO_NODES: &str = "this node belongs to no cluster";
 
 /// Everything that an admitted machine needs to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct JoinGrant {
     /// The cluster.
     pub cluster_id: [u8; 16],
@@ -251,7 +237,6 @@ pub struct JoinGrant {
 
 /// The identity that `cluster init` gives to an empty node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Adopt {
     /// The cluster, 16 random bytes in hex.
     pub cluster_id: String,
@@ -263,7 +248,6 @@ pub struct Adopt {
 
 /// An empty node's response to [`Adopt`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Adopted {
     /// The new log's UUID: 16 random bytes in hex.
     pub log_uuid: String,

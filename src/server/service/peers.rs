@@ -25,7 +25,6 @@ const STATEMENTS_MAX: usize = 1024;
 
 /// The serving side of a forwarding connection.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct ForwardConversation {
     service: Arc<Service>,
 }

@@ -9,7 +9,6 @@ use crate::transfer::StockTraffic;
 
 /// One node, as it sees itself and its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct NodeStatus {
     /// The cluster in hex; `None` before `cluster init`.
     pub cluster_id: Option<String>,
@@ -82,7 +81,6 @@ impl Abstention {
 
 /// The schema version that the cluster writes, and those that a node reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct SchemaStatus {
     /// The version that the cluster writes, as applied on this node.
     pub active: SchemaVersion,
@@ -99,7 +97,6 @@ impl Default for SchemaStatus {
 
 /// The write-ahead log of a node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct LogStatus {
     /// The number of segment files.
     pub segments: u64,
@@ -135,7 +132,6 @@ pub struct LogStatus {
 
 /// The timers from the `[raft]` section of the configuration, in ms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Timers {
     /// The heartbeat interval.
     pub heartbeat: u64,
@@ -150,7 +146,6 @@ pub struct Timers {
 
 /// The wall clocks of the members, as this node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct ClockStatus {
     /// Each recently reached member's clock minus this node's, in ms.
     pub offset_ms: Vec<(NodeId, i64)>,

@@ -43,7 +43,6 @@ pub(crate) struct Fence {
 
 /// A cause that stops a node from serving a shard. Each cause is set and cleared independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum FenceCause {
     /// The node itself is unfit, for example because its log has failed or hangs.
     Node,

@@ -31,7 +31,6 @@ const SIZE_AGE_MAX: Duration = Duration::from_millis(250);
 
 /// A shared handle to an open shard.
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct ShardHandle {
     pub(crate) group: Group,
     pub(crate) replica: Arc<Replica>,
@@ -122,7 +121,7 @@ impl ShardHandle {
     }
 
     /// Records the schema version that the cluster writes.
-    pub fn write_as(&self, version: SchemaVersion) {
+    pub(crate) fn write_as(&self, version: SchemaVersion) {
         self.replica.schema.raise(version);
     }
 
@@ -152,7 +151,7 @@ impl ShardHandle {
     }
 
     /// Starts or stops shedding new placements for lack of disk space.
-    pub fn shed_places(&self, sheds: bool) {
+    pub(crate) fn shed_places(&self, sheds: bool) {
         self.shortages.set_disk(sheds);
     }
 
@@ -162,12 +161,12 @@ impl ShardHandle {
     }
 
     /// Returns whether this node neither leads nor has heard a leader within the lease.
-    pub fn is_leaderless(&self) -> bool {
+    pub(crate) fn is_leaderless(&self) -> bool {
         self.fence.leader_is_silent()
     }
 
     /// Updates the reported status of the digest comparison.
-    pub fn note_digests(&self, change: impl FnOnce(&mut DigestStatus)) {
+    pub(crate) fn note_digests(&self, change: impl FnOnce(&mut DigestStatus)) {
         change(&mut self.digests.lock());
     }
 
@@ -177,12 +176,12 @@ impl ShardHandle {
     }
 
     /// Counts a handover to the preferred leader.
-    pub fn count_homecoming(&self) {
+    pub(crate) fn count_homecoming(&self) {
         self.preference.homecomings.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Estimates ledger time now, as an entry would be stamped; `None` before anything was applied.
-    pub fn ledger_time(&self) -> Option<UnixMs> {
+    pub(crate) fn ledger_time(&self) -> Option<UnixMs> {
         self.replica.read().time()
     }
 
@@ -253,7 +252,6 @@ impl ShardHandle {
 /// The members that report not standing for election, because of a wrong clock, a hung disk or a
 /// shutdown. Leadership is never handed to them.
 #[derive(Debug, Clone, Default)]
-// Released: its public shape is fixed.
 pub struct Abstaining(Arc<RwLock<BTreeSet<NodeId>>>);
 
 impl Abstaining {

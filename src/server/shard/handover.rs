@@ -94,22 +94,6 @@ impl ShardHandle {
         self.transfer(&turn, cause, &successors).await
     }
 
-    /// Hands leadership to `rather` if possible, which saves a second move, or else to any voter.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Self::hand_over`].
-    pub async fn hand_over_rather(
-        &self,
-        own: NodeId,
-        rather: Option<NodeId>,
-    ) -> Result<(), String> {
-        if rather.is_some() && self.hand_over(own, rather).await.is_ok() {
-            return Ok(());
-        }
-        self.hand_over(own, None).await
-    }
-
     /// Hands leadership to the first of `successors` that can take it.
     ///
     /// Unless the cause can wait, this also works during a change of members. If that change
@@ -160,7 +144,7 @@ impl ShardHandle {
     }
 
     /// Returns whether `to` is a voter that responded within two heartbeats and has the whole log.
-    pub fn could_lead(&self, own: NodeId, to: NodeId) -> bool {
+    pub(crate) fn could_lead(&self, own: NodeId, to: NodeId) -> bool {
         to != own && !self.eligible(&[to], true).is_empty()
     }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 /// The limits of a shard's gate and batcher.
 #[derive(Debug, Clone, Copy)]
-// Released: its public shape is fixed.
 pub struct ShardLimits {
     /// The shard pauses when its last quorum acknowledgement reaches this age.
     pub pause_after: Duration,

@@ -64,7 +64,6 @@ impl From<Command> for Statement {
 
 /// The required freshness of a query's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Consistency {
     /// This node's replica, which may be stale.
     Local,
@@ -76,7 +75,6 @@ pub enum Consistency {
 
 /// The action to take if another node leads a statement's shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum Hop {
     /// Forward the statement to the leader, once.
     Forward,
@@ -153,6 +151,6 @@ pub enum Outcome {
     /// This node has no cluster yet, has stopped, or cannot take the command now. The request had
     /// no effect, and the message gives the remedy.
     NotServing(String),
-    /// The node is a program's own `NodeApi`, whose released types cannot express the request.
+    /// The request needs the history, and the node has none open.
     Unsupported,
 }

@@ -7,7 +7,6 @@ pub use crate::raft::Role;
 
 /// One shard on this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct ShardStatus {
     /// The shard.
     pub shard: ShardId,
@@ -63,7 +62,6 @@ pub struct ShardStatus {
 
 /// The results of digest comparisons on this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct DigestStatus {
     /// The number of successful comparisons that this node ran as leader.
     pub compared: u64,
@@ -79,7 +77,6 @@ pub struct DigestStatus {
 
 /// One shard's request metrics on this node since startup.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Traffic {
     /// Holds granted.
     pub granted: u64,
@@ -117,7 +114,6 @@ pub struct Traffic {
 
 /// A histogram with fixed bounds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Histogram {
     /// Ascending upper bounds. A last, infinite bound is implied.
     pub bounds: Vec<f64>,

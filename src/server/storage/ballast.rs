@@ -21,7 +21,6 @@ const ZEROS_BYTES: usize = 1 << 20;
 /// A file of zeros that is deleted when the disk is full, so that one more checkpoint fits and the
 /// log can be purged.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct Ballast {
     disk: Arc<dyn Disk>,
     dir: PathBuf,

@@ -28,7 +28,6 @@ pub(crate) const LOCK_FILE: &str = "lock";
 
 /// A failure to lock a data directory.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum DataDirError {
     /// Another process holds the lock.
     #[error("another process{holder} runs on the data directory {}", dir.display())]
@@ -65,7 +64,6 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
 
 /// An exclusive lock on a data directory, released on drop.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct DataDir {
     path: PathBuf,
     /// The kernel releases the lock when the process ends for any reason.

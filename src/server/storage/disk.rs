@@ -16,7 +16,6 @@ use std::time::Duration;
 use crate::runtime;
 
 /// A real or simulated file system. Methods return the file system's errors unchanged.
-// Released: its public shape is fixed.
 pub trait Disk: Debug + Send + Sync {
     /// Creates or truncates a file, and opens it for reading and writing.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
@@ -78,7 +77,6 @@ pub trait Disk: Debug + Send + Sync {
 
 /// An open file without a cursor, so that threads can share it. Offsets and lengths are in bytes.
 /// Methods return the file system's errors unchanged.
-// Released: its public shape is fixed.
 pub trait DiskFile: Debug + Send + Sync {
     /// Reads up to `buffer.len()` bytes at `offset`. Returns zero at or past the end.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
@@ -191,7 +189,6 @@ pub fn read_if_exists(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Resul
 
 /// The machine's file system.
 #[derive(Debug, Clone, Copy, Default)]
-// Released: its public shape is fixed.
 pub struct RealDisk;
 
 #[derive(Debug)]

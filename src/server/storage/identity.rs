@@ -52,7 +52,6 @@ pub struct Identity {
 
 /// A failure to read or write the identity.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum IdentityError {
     /// The directory has neither an identity nor data.
     #[error("this node is not initialised: there is no identity in its data directory")]

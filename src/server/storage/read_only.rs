@@ -17,7 +17,6 @@ pub const RETIRED_FILE: &str = "retired";
 
 /// A shared lock on a data directory, which keeps nodes out until it is dropped.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct ReadOnlyDir {
     path: PathBuf,
     /// `None` if no node has ever run in the directory, or one may be running.
@@ -91,7 +90,6 @@ pub fn bytes_below(dir: &Path) -> io::Result<u64> {
 
 /// The machine's file system, with all changes refused.
 #[derive(Debug, Clone, Copy, Default)]
-// Released: its public shape is fixed.
 pub struct ReadOnlyDisk;
 
 #[derive(Debug)]

@@ -34,7 +34,6 @@ const FIRST_PASS_ITEMS: usize = VISITS_PER_POLL / 2;
 const SLOW_PASS: (usize, Duration) = (32, Duration::from_secs(1));
 
 /// The task that balances one shard's buckets. Every node runs one per shard.
-// Released: its public shape is fixed.
 pub struct Balancer {
     shard: ShardHandle,
     exchange: Arc<StockExchange>,

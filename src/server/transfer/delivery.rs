@@ -61,7 +61,6 @@ struct DeliveryAttempt {
 struct Attempts(BTreeMap<DutyKey, DeliveryAttempt>);
 
 /// The task that performs one shard's duties to other shards. Every node runs one per shard.
-// Released: its public shape is fixed.
 pub struct Delivery {
     shard: ShardHandle,
     exchange: Arc<StockExchange>,

@@ -109,7 +109,6 @@ impl StockMeter {
 
 /// One node's metrics of transfers and waiting placements since startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct StockTraffic {
     /// Transfers sent.
     pub sends: u64,

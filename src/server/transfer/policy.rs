@@ -7,7 +7,6 @@ use crate::routing::{Rank, TransferRequest};
 
 /// A bucket that may need stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Supply {
     /// The units that the bucket can sell now.
     pub free: u64,
@@ -19,7 +18,6 @@ pub struct Supply {
 
 /// A bucket that is asked for stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Donor {
     /// The units that the requester may take. Excludes the floor if the regions differ.
     pub lendable: u64,
@@ -36,7 +34,6 @@ pub struct Donor {
 }
 
 /// Decides how much stock moves between the buckets of an item.
-// Released: its public shape is fixed.
 pub trait StockPolicy: Send + Sync + std::fmt::Debug {
     /// Returns the units that a bucket should request, which may be 0.
     fn wants(&self, own: &Supply) -> u64;

@@ -16,7 +16,6 @@ const EVEN_SPLIT: u64 = 2;
 
 /// Sizes transfers by each bucket's recent sales rate.
 #[derive(Debug, Clone, Copy, Default)]
-// Released: its public shape is fixed.
 pub struct SalesRatePolicy;
 
 /// Returns the units sold in `ms` at the given rate, rounded up.

@@ -19,7 +19,6 @@ use crate::runtime::{Instant, suspend};
 
 /// Limits on waiting for stock, sold-out verdicts and units in transit.
 #[derive(Debug, Clone, Copy)]
-// Released: its public shape is fixed.
 pub struct TransferLimits {
     /// The maximum time that a request waits for stock. The timeouts of transfers grow with it.
     pub wait_max: Duration,

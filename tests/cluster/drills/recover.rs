@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::backup::Job;
 use crate::harness::{Answer, Fleet, Plan, SOON, Sluices, hold_path, holdfast, pass, wait_for};
-use holdfast::server::ledger::{ItemName, home_shard};
+use holdfast_ledger::{ItemName, home_shard};
 use serde_json::{Value, json};
 
 async fn place(fleet: &Fleet, node: usize, item: &str, key: &str) -> Answer {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use holdfast::server::ledger::SchemaVersion;
+use holdfast_ledger::SchemaVersion;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;

@@ -1,7 +1,7 @@
 //! One history has two futures. A copy of its directory is regrouped, and another only recovered.
 //! Both then get the same calls, and must give the same answers.
 
-use holdfast::server::ledger::{NameRef, home_shard};
+use holdfast_ledger::{NameRef, home_shard};
 use serde_json::{Value, json};
 
 use crate::backup::{checkpoint, exits};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast::server::peer::Hello;
+use holdfast_server::peer::Hello;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -173,7 +173,7 @@ async fn carry(
     let body = HEADER_BYTES..HEADER_BYTES + usize::try_from(length).expect("a small frame");
     hello.resize(body.end + TRAILER_BYTES, 0);
     caller.read_exact(&mut hello[HEADER_BYTES..]).await?;
-    let decoded: Hello = holdfast::server::codec::decode(&hello[body]).expect("a hello");
+    let decoded: Hello = holdfast_ledger::format::codec::decode(&hello[body]).expect("a hello");
     let admits = |it: &Faults| it.links.get(&decoded.to.0) != Some(&LinkFault::AdmitsNoDial);
     faults.wait_for(admits).await.map(drop).map_err(std::io::Error::other)?;
     let mut callee = TcpStream::connect(node).await?;

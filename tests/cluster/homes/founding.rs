@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use holdfast::server::ledger::HomeRule;
-use holdfast::server::storage::{Identity, RealDisk};
+use holdfast_ledger::HomeRule;
+use holdfast_server::storage::{Identity, RealDisk};
 use serde_json::{Value, json};
 
 use super::{Till, exchange_of, reopen, tenant_on};
@@ -104,9 +104,6 @@ async fn shop_shows_its_rule_and_keeps_it_in_every_copy() {
 
     let data = fleet.data_dir(1);
     let identity = Identity::read(&RealDisk, &data).expect("an identity");
-    let released = holdfast::storage::Identity::read(&RealDisk, &data).expect("an identity");
-    released.replace(&RealDisk, &data).expect("written");
-    assert_eq!(Identity::read(&RealDisk, &data).expect("an identity"), identity);
     let other = Identity { rule: HomeRule::Item, ..identity.clone() };
     other.replace(&RealDisk, &data).expect("written");
     let (status, output) = fleet.start_refused(1).await;

@@ -6,7 +6,7 @@ mod orders;
 mod pauses;
 mod regroup;
 
-use holdfast::server::ledger::{HomeRule, Homes, NameRef};
+use holdfast_ledger::{HomeRule, Homes, NameRef};
 use serde_json::{Value, json};
 
 use crate::access::{Call, call};

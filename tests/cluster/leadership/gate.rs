@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use holdfast::api::Timestamp;
-use holdfast::server::clock::WallClock;
+use holdfast_server::clock::WallClock;
 use serde_json::{Value, json};
 
 use super::relay::Loss;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use holdfast::server::ledger::{NameRef, home_shard};
+use holdfast_ledger::{NameRef, home_shard};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::server::ledger::{ItemName, home_shard};
+use holdfast_ledger::{ItemName, home_shard};
 use ring::hmac;
 use serde_json::{Value, json};
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use holdfast::server::codec;
-use holdfast::server::ledger::{LogIndex, NodeId, ShardId, UnixMs};
-use holdfast::server::storage::checkpoint::{CheckpointHeader, CheckpointOrigin, CheckpointState};
-use holdfast::server::storage::log::LogRecord;
-use holdfast::server::storage::{Identity, SimDisk};
+use holdfast_ledger::format::codec;
+use holdfast_ledger::{LogIndex, NodeId, ShardId, UnixMs};
+use holdfast_server::storage::checkpoint::{CheckpointHeader, CheckpointOrigin, CheckpointState};
+use holdfast_server::storage::log::LogRecord;
+use holdfast_server::storage::{Identity, SimDisk};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 

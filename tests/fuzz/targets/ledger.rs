@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::server::codec;
-use holdfast::server::ledger::{
+use holdfast_ledger::format::codec;
+use holdfast_ledger::{
     Adjust, Answer, Batch, Change, Command, Confirm, Define, Definition, Extend, HoldId, HoldRules,
     ItemName, Ledger, LogIndex, Mode, PageKey, Place, Release, Return, SetMode, ShardId, Turn,
     UnixMs, Void,
 };
-use holdfast::server::ledger::{KeyScope, RegionPlan};
-use holdfast::server::raft::{PackedCommand, Payload};
+use holdfast_ledger::{KeyScope, RegionPlan};
+use holdfast_server::raft::{PackedCommand, Payload};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 

@@ -1,6 +1,6 @@
 //! Fuzzes the configuration file.
 
-use holdfast::server::config::NodeConfig;
+use holdfast_server::config::NodeConfig;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast::server::ledger::{NodeId, ShardId};
-use holdfast::server::peer::{
+use holdfast_ledger::{NodeId, ShardId};
+use holdfast_server::peer::{
     AcceptedConnection, ConnectionHandler, Conversation, HELLO_VERSION, Hello, Lane, LocalIdentity,
     Network, PeerId, PeerLimits, ReplyTo,
 };
@@ -84,7 +84,7 @@ fn hello(lane: Lane) -> Hello {
 /// Generates a hello and some calls, with a mutation.
 fn mutated_stream(rng: &mut SmallRng) -> Vec<u8> {
     let lane = [Lane::Vote, Lane::Append, Lane::Snapshot, Lane::Forward][place(rng, 4)];
-    let hello = holdfast::server::codec::encode(&hello(lane)).expect("small");
+    let hello = holdfast_ledger::format::codec::encode(&hello(lane)).expect("small");
     let mut frames = vec![frame(1, 0, 0, &hello)];
     for call in 0..rng.random_range(0..6) {
         let body: Vec<u8> = (0..rng.random_range(0..300)).map(|_| rng.random()).collect();
@@ -156,8 +156,12 @@ fn frames_from_peers_end_at_most_their_own_connection() {
         let bytes = mutated_stream(rng);
         let most = 2 * PeerLimits::default().frame_bytes_max.forward + (2 << 20);
         bounded(most, || answered(&address, &bytes));
-        let hello =
-            frame(1, 0, 0, &holdfast::server::codec::encode(&hello(Lane::Vote)).expect("small"));
+        let hello = frame(
+            1,
+            0,
+            0,
+            &holdfast_ledger::format::codec::encode(&hello(Lane::Vote)).expect("small"),
+        );
         let heard = echoed(&address, &[hello, frame(4, 1, 7, b"still there?")].concat());
         assert!(heard.windows(12).any(|window| window == b"still there?"), "{heard:?}");
     });

@@ -9,8 +9,8 @@ use std::sync::{Arc, LazyLock};
 use axum::body::Body;
 use axum::http::{HeaderMap, Request as HttpRequest, StatusCode};
 use axum::{Router, http};
-use holdfast::server::http::{HttpState, Limits, router};
-use holdfast::server::ledger::SchemaVersion;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::http::{HttpState, Limits, router};
 use http_body_util::BodyExt;
 use tower::ServiceExt;
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast::server::clock::WallClock;
-use holdfast::server::ledger::{NodeId, Settings};
-use holdfast::server::node::{NodeHandle, Parts, sled_pages};
-use holdfast::server::peer::{Network, PeerLimits, Spawner};
-use holdfast::server::routing::MemberSpec;
-use holdfast::server::service::{Adopt, NodeApi};
-use holdfast::server::storage::{Disk, PageWorker};
+use holdfast_ledger::{HomeRule, NodeId, Settings};
+use holdfast_server::clock::WallClock;
+use holdfast_server::node::{NodeHandle, Parts, sled_pages};
+use holdfast_server::peer::{Network, PeerLimits, Spawner};
+use holdfast_server::routing::MemberSpec;
+use holdfast_server::service::{Adopt, NodeApi};
+use holdfast_server::storage::{Disk, PageWorker};
 
 /// The deadline of every wait, sized for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -65,7 +65,8 @@ pub(crate) fn offer(cluster: &str, node: u64) -> Adopt {
 
 /// Gives an empty node that identity.
 pub(crate) async fn adopt(handle: &NodeHandle, cluster: &str, node: u64) -> MemberSpec {
-    let adopted = handle.adopt(offer(cluster, node)).await.expect("it takes an identity");
+    let adopted =
+        handle.adopt(offer(cluster, node), HomeRule::Item).await.expect("it takes an identity");
     MemberSpec {
         node: NodeId(node),
         log_uuid: adopted.log_uuid,
@@ -83,6 +84,6 @@ pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Opt
             return found;
         }
         assert!(Instant::now() < deadline, "it did not happen: {what}");
-        holdfast::server::runtime::sleep(LOOK_EVERY).await;
+        holdfast_server::runtime::sleep(LOOK_EVERY).await;
     }
 }

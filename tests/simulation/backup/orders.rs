@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::server::backup::BackupMark;
-use holdfast::server::ledger::{HoldState, HoldView, KeyScope};
-use holdfast::server::offline::recover::{ClusterRecovery, PaidSale};
+use holdfast_ledger::{HoldState, HoldView, KeyScope};
+use holdfast_server::backup::BackupMark;
+use holdfast_server::offline::recover::{ClusterRecovery, PaidSale};
 use serde::Deserialize;
 use serde_json::json;
 

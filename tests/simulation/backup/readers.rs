@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use futures_util::future::try_join3;
-use holdfast::server::backup::{BackupFrame, BackupMark, FrameDecoder};
-use holdfast::server::offline::backup::{BackupFileError, BackupJob, BackupStore, BackupWriter};
-use holdfast::server::runtime::{self, now};
+use holdfast_server::backup::{BackupFrame, BackupMark, FrameDecoder};
+use holdfast_server::offline::backup::{BackupFileError, BackupJob, BackupStore, BackupWriter};
+use holdfast_server::runtime::{self, now};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 

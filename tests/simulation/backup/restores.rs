@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use holdfast::server::backup::BackupMark;
-use holdfast::server::clock::WallClock;
-use holdfast::server::ledger::{
+use holdfast_ledger::{
     BucketId, Found, HoldState, HoldView, ItemSummary, Ledger, Mode, PairLevel, Query,
 };
-use holdfast::server::offline::backup::{BackupDirectory, BackupState, ReplayOptions};
-use holdfast::server::offline::recover::{ClusterRecovery, RecoveryOptions};
-use holdfast::server::offline::volumes::OfflineVolumes;
+use holdfast_server::backup::BackupMark;
+use holdfast_server::clock::WallClock;
+use holdfast_server::offline::backup::{BackupDirectory, BackupState, ReplayOptions};
+use holdfast_server::offline::recover::{ClusterRecovery, RecoveryOptions};
+use holdfast_server::offline::volumes::OfflineVolumes;
 
 use super::super::side_sale::{holds_in, name_of};
 use super::super::world::World;

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdfast::server::clock::WallClock;
-use holdfast::server::ledger::UnixMs;
+use holdfast_ledger::UnixMs;
+use holdfast_server::clock::WallClock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdfast::server::ledger::NodeId;
-use holdfast::server::peer::SimLink;
-use holdfast::server::runtime::{self, life};
+use holdfast_ledger::NodeId;
+use holdfast_server::peer::SimLink;
+use holdfast_server::runtime::{self, life};
 use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::SmallRng;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::runtime;
+use holdfast_server::runtime;
 use serde_json::json;
 
 use super::probes::{self, GAP_MAX, Load};

@@ -12,7 +12,7 @@ mod voters;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::runtime;
+use holdfast_server::runtime;
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use holdfast::server::runtime::{self, now};
+use holdfast_server::runtime::{self, now};
 use serde_json::json;
 
 use crate::simulation::call::{Ask, CallResult};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::server::runtime::{self, now};
+use holdfast_server::runtime::{self, now};
 use serde_json::json;
 
 use super::faults::{LastingFault, LastingFaults, directions_of};

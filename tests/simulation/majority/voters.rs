@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::server::ledger::{NodeId, OperationKind, Roster, RosterRole};
+use holdfast_ledger::{NodeId, OperationKind, Roster, RosterRole};
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;

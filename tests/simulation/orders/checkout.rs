@@ -1,7 +1,7 @@
 //! The calls that give a key its verdict, by `docs/reference/retries.md`. The model hears every
 //! verdict that a response tells the shop.
 
-use holdfast::server::ledger::HoldId;
+use holdfast_ledger::HoldId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

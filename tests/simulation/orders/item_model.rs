@@ -6,9 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::server::ledger::{
-    Availability, Found, HoldState, HoldView, Ledger, Mode, Query, ShardId,
-};
+use holdfast_ledger::{Availability, Found, HoldState, HoldView, Ledger, Mode, Query, ShardId};
 
 use super::super::side_sale::name_of;
 use super::super::world::World;

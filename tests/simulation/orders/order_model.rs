@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::server::ledger::{HoldId, HoldState, HoldView, Ledger, OrderBook, ShardId};
+use holdfast_ledger::{HoldId, HoldState, HoldView, Ledger, OrderBook, ShardId};
 use serde::Deserialize;
 
 use super::super::side_sale::holds_in;

@@ -1,6 +1,6 @@
 //! The terms of a key, which the shop stores before it sends them.
 
-use holdfast::server::ledger::HoldId;
+use holdfast_ledger::HoldId;
 use serde_json::{Value, json};
 
 use super::super::call::Ask;

@@ -7,15 +7,13 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdfast::server::ledger::{
-    LeaderId, LogIndex, NodeId, PageKey, Settings, ShardId, Turn, UnixMs,
-};
-use holdfast::server::runtime::Rt;
-use holdfast::server::storage::checkpoint::{
+use holdfast_ledger::{LeaderId, LogIndex, NodeId, PageKey, Settings, ShardId, Turn, UnixMs};
+use holdfast_server::runtime::Rt;
+use holdfast_server::storage::checkpoint::{
     CheckpointError, CheckpointHeader, CheckpointOrigin, CheckpointState, Checkpoints, PageWorker,
 };
-use holdfast::server::storage::log::LogPosition;
-use holdfast::server::storage::pages::{PageChange, PageStore, SimPages, SledPages};
+use holdfast_server::storage::log::LogPosition;
+use holdfast_server::storage::pages::{PageChange, PageStore, SimPages, SledPages};
 use openraft_rt::AsyncRuntime;
 use xxhash_rust::xxh3::xxh3_128;
 

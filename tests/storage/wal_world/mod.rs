@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast::server::ledger::{LeaderId, LogIndex, NodeId, ShardId};
-use holdfast::server::storage::SimDisk;
-use holdfast::server::storage::log::{
+use holdfast_ledger::{LeaderId, LogIndex, NodeId, ShardId};
+use holdfast_server::storage::SimDisk;
+use holdfast_server::storage::log::{
     Log, LogEntry, LogError, LogOptions, LogPosition, LogRecord, ShardIndex, ShardLogState,
 };
 use rand::rngs::SmallRng;

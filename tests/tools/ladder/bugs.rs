@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fmt, fs, io};
 
-use holdfast::server::planted::{Fault, VARIABLE};
+use holdfast_ledger::planted::{Fault, VARIABLE};
 
 use crate::{ROOT, patch, switches};
 

@@ -82,7 +82,6 @@ impl AccessPages {
 
 impl Ledger {
     /// Returns the access state, which is empty except on shard 0.
-    #[doc(hidden)]
     pub fn access(&self) -> &AccessPages {
         &self.access
     }

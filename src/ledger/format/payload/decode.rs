@@ -10,7 +10,7 @@ use super::encode::{
     REGION, TERMS, TTL, VERSION_BYTES,
 };
 use crate::format::codec::{self, CodecError};
-use crate::format::frozen::PlaceRef;
+use crate::format::positional::PlaceRef;
 use crate::shop::cart::PlainCart;
 use crate::{Command, Commands, EntryBudget, NameRef, PlaceOptions, SchemaVersion, UnixMs};
 
@@ -91,7 +91,7 @@ impl Commands for Unpacked<'_> {
 
 impl<'a> Unpacked<'a> {
     /// Copies the commands.
-    pub(crate) fn whole(&self) -> crate::Batch {
+    pub fn whole(&self) -> crate::Batch {
         let place = |at| Some(Command::Place(self.placing(at)?.owned()));
         let command = |at| place(at).or_else(|| self.other(at).cloned());
         crate::Batch {

@@ -8,17 +8,17 @@
 //! first, so a later version can change everything before them.
 //!
 //! A command without an old form is written in the long form too, as a tagged value
-//! (`ledger/format/frozen/codec.rs`). From version 8 on, the usual order is a [`PlainCart`]
+//! (`ledger/format/positional/codec.rs`). From version 8 on, the usual order is a [`PlainCart`]
 //! instead.
 //!
-//! [`BatchOf`]: crate::format::frozen::BatchOf
+//! [`BatchOf`]: crate::format::positional::BatchOf
 
 use bytes::Bytes;
 
 use super::packed::{PackedCommand, PackedPlace};
 use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS, TAG_VERSIONED};
 use crate::format::codec;
-use crate::format::frozen::PlaceRef;
+use crate::format::positional::PlaceRef;
 use crate::planted::{Fault, planted};
 use crate::shop::cart::PlainCart;
 use crate::{EntryBudget, NameRef, SchemaVersion, UnixMs};
@@ -49,7 +49,7 @@ fn share_terms(one: &PackedPlace, other: &PackedPlace) -> bool {
     one.is_beside(other) || terms(one) == terms(other)
 }
 
-/// The bincode variant index of [`crate::format::frozen::CommandOf::Place`].
+/// The bincode variant index of [`crate::format::positional::CommandOf::Place`].
 pub(crate) const PLACE_NUMBER: u32 = 4;
 pub(crate) const NUMBER_BYTES: usize = 4;
 /// Tag, stamp and number of commands come before the first command.
@@ -265,9 +265,9 @@ fn write_place(place: &PlaceRef<'_>, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::frozen::{self, Freeze};
     use crate::format::payload::decode::{Unpacked, read_batch, read_rows};
     use crate::format::payload::packed::{Packer, packed};
+    use crate::format::positional::{self, Freeze};
     use crate::shop::cart::CartOrder;
     use crate::{Batch, Command, Commands, ItemName, Place, PlaceOptions, PlaceRef, Release};
 
@@ -343,7 +343,7 @@ mod tests {
     #[test]
     fn an_entry_built_command_by_command_decodes_to_its_batch_in_both_forms() {
         let commands = some_commands();
-        let bytes = codec::encode(&frozen::Batch {
+        let bytes = codec::encode(&positional::Batch {
             stamp: UnixMs(5),
             commands: commands.clone().roughly(),
         });
@@ -405,7 +405,7 @@ mod tests {
         let whole = entry(&some_commands()[..4], SchemaVersion::FIRST).0;
         let same = |bytes: &[u8]| {
             let by_hand = read_batch(bytes).ok();
-            let by_bincode = codec::decode::<frozen::Batch>(bytes).ok().map(|batch| Batch {
+            let by_bincode = codec::decode::<positional::Batch>(bytes).ok().map(|batch| Batch {
                 stamp: batch.stamp,
                 commands: batch.commands.into_iter().map(Command::from).collect(),
             });

@@ -29,7 +29,6 @@ const TAG_VERSIONED: u8 = 5;
 
 /// An encoded command batch: a tag byte that names the format, then the commands.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Payload(pub Bytes);
 
 impl fmt::Debug for Payload {
@@ -50,7 +49,6 @@ impl Payload {
     /// # Errors
     ///
     /// [`CodecError`] if this build cannot decode the bytes. The node must then stop.
-    #[doc(hidden)]
     pub fn decode(&self) -> Result<Unpacked<'_>, CodecError> {
         match self.0.split_first() {
             Some((&TAG_BATCH, bytes)) => decode::read_batch(bytes),

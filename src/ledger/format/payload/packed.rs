@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::format::frozen::{self, OldOrTagged};
+use crate::format::positional::{self, OldOrTagged};
 use crate::{
     Command, Ledger, NameRef, PlaceOptions, PlaceRef, Precheck, Prefetched, SchemaVersion, Scope,
 };
@@ -294,8 +294,8 @@ impl Serialize for PackedCommand {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             PackedCommand::Place(place) => {
-                match frozen::PlaceRef::of(place.borrowed(), &mut String::new()) {
-                    Some(old) => frozen::CommandOf::Place(old).serialize(serializer),
+                match positional::PlaceRef::of(place.borrowed(), &mut String::new()) {
+                    Some(old) => positional::CommandOf::Place(old).serialize(serializer),
                     None => {
                         Serialize::serialize(&Command::Place(place.borrowed().owned()), serializer)
                     }
@@ -308,9 +308,12 @@ impl Serialize for PackedCommand {
 
 impl<'de> Deserialize<'de> for PackedCommand {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PackedCommand, D::Error> {
-        let command = match OldOrTagged::<frozen::CommandOf<_>>::deserialize(deserializer)? {
-            OldOrTagged::Old(frozen::CommandOf::Place(place)) => {
-                return Ok(PackedCommand::Place(frozen::PlaceRef::read(place, PackedPlace::of)));
+        let command = match OldOrTagged::<positional::CommandOf<_>>::deserialize(deserializer)? {
+            OldOrTagged::Old(positional::CommandOf::Place(place)) => {
+                return Ok(PackedCommand::Place(positional::PlaceRef::read(
+                    place,
+                    PackedPlace::of,
+                )));
             }
             OldOrTagged::Old(other) => other.map_place(|place| place.owned()).into(),
             OldOrTagged::Tagged(bytes) => Command::from_tagged(&bytes).map_err(D::Error::custom)?,

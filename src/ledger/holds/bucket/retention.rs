@@ -66,7 +66,6 @@ fn first_elapsed(timers: &BTreeSet<(u64, BucketRef)>, now: UnixMs) -> Option<Buc
     (at <= now.0).then_some(bucket)
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Sweeps due holds across all buckets, earliest first. Local lines follow their carts.
     pub(crate) fn sweep_due(&mut self) {

@@ -68,7 +68,6 @@ impl StoredItem {
 }
 
 impl Ledger {
-    #[doc(hidden)]
     pub fn is_collapsed(&self, name: NameRef<'_>) -> bool {
         self.named(name).is_some_and(|(_, item)| item.is_collapsed())
     }

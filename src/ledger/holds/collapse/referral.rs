@@ -294,7 +294,6 @@ impl Ledger {
     /// that, it refers nothing.
     ///
     /// This reads only memory. The caller must check that the key was not filed in the history.
-    #[doc(hidden)]
     pub fn referral_of(&self, scope: ScopeRef<'_>) -> Option<Referral> {
         let hashes = self.hashes(scope.buyer, scope.key);
         let (location, item, bucket) = self.locate(hashes, scope).ok()?;
@@ -307,7 +306,6 @@ impl Ledger {
     }
 
     /// Returns the bucket whose stock a placement takes, if this shard decides it.
-    #[doc(hidden)]
     pub fn bucket_for(&self, place: PlaceRef<'_>) -> Option<BucketRef> {
         // A recorded sale may be stored under another key than it names.
         let resolved = if place.options.paid { self.resolve_paid(place).ok() } else { None };

@@ -18,7 +18,6 @@ use crate::{BucketId, ItemNumber, RegionOrdinal, ShardId, UnixMs};
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-// Released: its public shape is fixed.
 pub struct HoldId {
     /// The shard that has numbered the item: its home, unless `holdfast regroup` has moved it.
     pub home: ShardId,
@@ -39,7 +38,6 @@ pub struct HoldId {
 /// The text is not a hold id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a hold id is `hld_` and lower-case base 32 as the server gave it")]
-// Released: its public shape is fixed.
 pub struct NotAHoldId;
 
 /// Crockford's base 32, lower case: without i, l, o and u.
@@ -186,7 +184,6 @@ impl Tagger {
 
 /// The text of a [`HoldId`]: ASCII.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct HoldIdText {
     bytes: [u8; TEXT_BYTES_MAX],
     length: usize,

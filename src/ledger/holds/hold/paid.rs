@@ -77,7 +77,6 @@ impl PlaceOptions {
 
 impl KeyScope {
     /// Returns the scope of an order with this buyer and key.
-    #[doc(hidden)]
     pub fn in_book(&self) -> KeyScope {
         KeyScope { name: OrderBook::of(&self.name.tenant).owned(), region: None, ..self.clone() }
     }

@@ -40,7 +40,6 @@ impl Ledger {
     /// end, by the lost log or by an earlier recovery. An old count or `ETag` then matches nothing,
     /// and a recreated item has a new stock id and inherits no copy. Item numbers rise by seconds,
     /// which keeps hold ids short.
-    #[doc(hidden)]
     pub fn skip_lost_numbers(&mut self, lost_ms: u64) {
         let meta = self.meta();
         self.context.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
@@ -60,19 +59,16 @@ impl Ledger {
     }
 
     /// Returns whether a recovery or a restore has made this cluster.
-    #[doc(hidden)]
     pub fn is_recovered(&self) -> bool {
         !self.recoveries.get().is_empty()
     }
 
     /// Returns the time of that recovery.
-    #[doc(hidden)]
     pub fn recovered_at(&self) -> Option<UnixMs> {
         self.recoveries.get().last().copied()
     }
 
     /// Returns the first recovery after an id was given out.
-    #[doc(hidden)]
     pub fn recovery_after(&self, id: &HoldId) -> Option<UnixMs> {
         let key = &self.context.settings.tag_key;
         let mut previous = None;
@@ -127,20 +123,17 @@ impl Ledger {
     }
 
     /// Iterates over the shard's items without the order books.
-    #[doc(hidden)]
     pub fn stock_items(&self) -> impl Iterator<Item = ItemSummary> + use<> {
         self.roll().into_iter().filter(|entry| entry.name.stock_item().is_some())
     }
 
     /// Returns the units that an item has promised beyond its stock on this shard.
-    #[doc(hidden)]
     pub fn deficit_of(&self, item: ItemRef) -> u64 {
         let Some(bucket) = self.buckets.get(&first_bucket(item)) else { return 0 };
         bucket.stock.excess().saturating_sub(bucket.free(self.now().0))
     }
 
     /// Returns the items that have promised units beyond their stock, with those units.
-    #[doc(hidden)]
     pub fn deficits(&self) -> impl Iterator<Item = (ItemName, u64)> {
         self.buckets.values().filter_map(|bucket| {
             let units = bucket.stock.excess().saturating_sub(bucket.free(self.now().0));
@@ -152,19 +145,16 @@ impl Ledger {
     }
 
     /// Returns the greatest schema version that an entry of this shard has named.
-    #[doc(hidden)]
     pub fn rules_version(&self) -> SchemaVersion {
         *self.rules_version.get()
     }
 
     /// Returns the number of items that have had a count or an allowance.
-    #[doc(hidden)]
     pub fn tracked_items(&self) -> usize {
         self.buckets.values().filter(|it| it.is_tracked() && self.name_at(it.key).is_some()).count()
     }
 
     /// Returns each bucket with the units of its forgotten sales, and its remembered sales.
-    #[doc(hidden)]
     pub fn sales_by_bucket(
         &self,
     ) -> impl Iterator<Item = (BucketRef, u64, impl Iterator<Item = Box<HoldView>>)> {
@@ -175,7 +165,6 @@ impl Ledger {
     }
 
     /// Returns the name of a bucket's item, if this shard knows it.
-    #[doc(hidden)]
     pub fn name_at(&self, bucket: BucketRef) -> Option<ItemName> {
         Some(self.live_item(bucket.item_ref())?.record.name.clone())
     }

@@ -459,7 +459,6 @@ impl Ledger {
     }
 
     /// Returns what a placement would give back now: nothing, unless it is a valid replacement.
-    #[doc(hidden)]
     pub fn given_back(&self, place: PlaceRef<'_>) -> GivenBack {
         let Some(id) = place.options.predecessor() else { return GivenBack::default() };
         let Ok(old) = self.hold(&id, place.name.tenant) else { return GivenBack::default() };

@@ -247,7 +247,6 @@ impl<'a> RestoredShard<'a> {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns whether this shard has a tenant's book, and a recovery's pause lasts on it.
     pub fn is_book_paused(&self, tenant: &str) -> bool {

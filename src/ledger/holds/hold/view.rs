@@ -78,7 +78,7 @@ pub struct HoldView {
 
 impl HoldView {
     /// Returns the first schema version whose nodes can read the view. See
-    /// `format/frozen/codec.rs`.
+    /// `format/positional/codec.rs`.
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
         let HoldView {

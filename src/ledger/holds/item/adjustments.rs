@@ -359,7 +359,6 @@ impl Ledger {
 
     /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
     /// item is not at home on this shard. A `reason` matches after [`fold_reason`].
-    #[doc(hidden)]
     pub fn adjustments(
         &self,
         (name, reason): (&ItemName, Option<&str>),
@@ -372,7 +371,6 @@ impl Ledger {
 
     /// As [`Self::adjustments`], but passes only a bounded number. Returns `None` if no more than
     /// that are left.
-    #[doc(hidden)]
     pub fn adjustments_step(
         &self,
         (name, reason): (&ItemName, Option<&str>),

@@ -16,7 +16,6 @@ pub const DEFAULT_REGION: &str = "default";
 
 /// Rules that a hold gets at its placement and keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct HoldRules {
     /// The default lifetime in ms, from 1 to `ttl_ms_max`.
     pub ttl_ms: u64,
@@ -42,7 +41,6 @@ impl Default for HoldRules {
 
 impl HoldRules {
     /// Completes the given durations, in ms, with defaults that do not conflict with them.
-    #[doc(hidden)]
     pub fn fitted(ttl: Option<u64>, ttl_max: Option<u64>, lifetime: Option<u64>) -> Self {
         let defaults = HoldRules::default();
         let longest = defaults.ttl_ms_max.min(lifetime.unwrap_or(u64::MAX)).max(ttl.unwrap_or(0));
@@ -144,7 +142,6 @@ impl StoredDefinition {
 
 /// Determines which operations an item allows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Mode {
     /// Holds are placed, extended, confirmed and released.
     #[default]

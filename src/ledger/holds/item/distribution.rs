@@ -20,7 +20,6 @@ pub struct Distribution {
 
 impl Ledger {
     /// Returns `None` unless the item is at home here.
-    #[doc(hidden)]
     pub fn distribution_of(&self, key: ItemRef) -> Option<Distribution> {
         let stored = self.live_item(key)?;
         Some(Distribution {

@@ -6,7 +6,6 @@ use crate::{Configure, ItemName, ItemNumber, ItemRef, ItemView, Ledger, Mode, Sh
 
 /// The state of one item on this shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct ItemSummary {
     /// The name.
     pub name: ItemName,
@@ -24,7 +23,6 @@ pub struct ItemSummary {
 
 impl Ledger {
     /// Finds an item on its home shard by number, including a deleted one that is not yet erased.
-    #[doc(hidden)]
     pub fn item_by_number(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
         let key = ItemRef { home, item };
         self.items.get(&key)?.view(key)
@@ -65,7 +63,6 @@ impl Ledger {
 
     /// Returns the command that pauses this shard's copy of an item, or `None` if there is no copy.
     /// Recovery uses it when the home shard has lost the item.
-    #[doc(hidden)]
     pub fn copy_pause(&self, item: ItemRef) -> Option<Configure> {
         let record = &self.items.get(&item)?.record;
         if record.home.is_some() || record.retired {
@@ -80,5 +77,4 @@ impl Ledger {
 
 /// A position in a scan of a shard's items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-// Released: its public shape is fixed.
 pub struct ItemCursor(Option<ItemRef>);

@@ -26,7 +26,6 @@ impl Ledger {
     }
 
     /// Returns whether `bucket` belongs to the item that now has this name on this shard.
-    #[doc(hidden)]
     pub fn is_bucket_of(&self, name: NameRef<'_>, bucket: BucketRef) -> bool {
         self.named(name).is_some_and(|(key, _)| key == bucket.item_ref())
     }

@@ -1,7 +1,7 @@
 //! The page of an item.
 //!
 //! The record is encoded by position, with the old form of its definition
-//! (`format/frozen/item.rs`). If that form lacks a setting, the definition follows once more,
+//! (`format/positional/item.rs`). If that form lacks a setting, the definition follows once more,
 //! tagged and without its metadata. So the pages of versions 1 to 5 keep their bytes, and a later
 //! setting needs no change here. Two marks of one byte each may end the page: the quotas have
 //! moved, and the item was resumed after a recovery.

@@ -52,7 +52,6 @@ impl StoredItem {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Notes which items a recovery has just paused. The pause of an earlier recovery lasts too.
     pub fn note_recovery_pause(&mut self, has_paused: &dyn Fn(&ItemName) -> bool) {

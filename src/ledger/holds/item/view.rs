@@ -59,19 +59,16 @@ impl ItemView {
     }
 
     /// Returns the item's identity. It stays the same when a regroup moves the item.
-    #[doc(hidden)]
     pub fn item_ref(&self) -> ItemRef {
         ItemRef { home: self.home, item: self.number }
     }
 
     /// Returns the identity of one of the item's buckets.
-    #[doc(hidden)]
     pub fn bucket_ref(&self, bucket: BucketId) -> BucketRef {
         BucketRef { home: self.home, item: self.number, bucket }
     }
 
     /// Returns a bucket's shard and region, or `None` if the item has no such bucket.
-    #[doc(hidden)]
     pub fn place_of(&self, bucket: BucketId) -> Option<BucketPlacement> {
         self.buckets.iter().find(|place| place.bucket == bucket).copied()
     }
@@ -94,7 +91,6 @@ impl ItemView {
     }
 
     /// Returns whether every bucket is on the home shard.
-    #[doc(hidden)]
     pub fn is_on_one_shard(&self) -> bool {
         self.buckets.iter().all(|place| place.shard == self.home_shard())
     }
@@ -105,7 +101,7 @@ impl ItemView {
     }
 
     /// Returns the first schema version whose nodes can read the view. A field that only a later
-    /// version sets must raise it. See `format/frozen/codec.rs`.
+    /// version sets must raise it. See `format/positional/codec.rs`.
     pub(crate) fn since(&self) -> SchemaVersion {
         let of_figures = if self.untracked_short.is_some() {
             SchemaVersion::SEVENTH
@@ -136,7 +132,6 @@ pub(crate) fn owner_in(
 
 /// A region of an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct RegionInfo {
     /// The position in the item's list of regions. Never reused.
     pub ordinal: RegionOrdinal,
@@ -153,7 +148,6 @@ pub struct RegionInfo {
 
 /// The last state that a copy reported to the home shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct CopyView {
     /// The copy's shard.
     pub shard: ShardId,
@@ -167,7 +161,6 @@ pub struct CopyView {
 
 /// The location of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct BucketPlacement {
     /// The bucket.
     pub bucket: BucketId,

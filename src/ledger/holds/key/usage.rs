@@ -52,7 +52,6 @@ impl Ledger {
     /// Finds an operation on this shard, other than a placement, whose receipt has this key, with
     /// or without quotes. If the scope names a buyer, only that buyer's holds count. Of many holds
     /// that were changed under one key, only some are found.
-    #[doc(hidden)]
     pub fn key_use(&self, scope: &KeyScope) -> Option<KeyUse> {
         let (item_ref, item) = self.item_named(scope.name.borrowed()).ok()?;
         let buyer = scope.buyer.as_deref();

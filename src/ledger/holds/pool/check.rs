@@ -112,7 +112,6 @@ impl Ledger {
 
     /// Returns whether a pool has the units of `demand` beside those that commands in flight have
     /// `claimed` of each bucket. Returns `None` unless a region of a pooled item can buy them now.
-    #[doc(hidden)]
     #[inline]
     pub fn pool_has_room(
         &self,

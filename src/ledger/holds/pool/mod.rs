@@ -36,7 +36,6 @@ impl Bucket {
 
 impl Ledger {
     /// Returns whether this shard decides alone about all units of an item with several regions.
-    #[doc(hidden)]
     pub fn is_pooled(&self, name: NameRef<'_>) -> bool {
         self.named(name).is_some_and(|(key, _)| self.has_pool(key))
     }

@@ -18,7 +18,6 @@ use crate::{BucketRef, HoldRules, HoldState, ReturnOptions};
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(from = "StoredAddress", into = "StoredAddress")]
-#[non_exhaustive]
 pub struct RecordAddress {
     pub bucket: BucketRef,
     /// The part of the bucket that the buyer, or else the key, selects.

@@ -306,7 +306,6 @@ pub(crate) fn check_size(parts: &OwnedParts) -> Checked<()> {
     require(fits, "lines", "must be fewer: with its seats and parts, the cart is too large")
 }
 
-#[doc(hidden)]
 impl Ledger {
     pub(crate) fn check_includes(
         &self,

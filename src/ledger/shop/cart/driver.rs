@@ -54,7 +54,6 @@ impl Place {
 
 impl Ledger {
     /// Checks [`Place::probe`] without making that command.
-    #[doc(hidden)]
     pub fn precheck_probe(&self, line: &Place) -> Precheck {
         let cart = Some(Box::new(CartRole::Probe { request: 0 }));
         let options = PlaceOptions { cart, ..line.options.clone() };

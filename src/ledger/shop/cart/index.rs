@@ -123,7 +123,6 @@ impl CartIndex {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Updates a bucket's timer after a live record of `hour` has become unfinished, or finished.
     /// That matters only for the first or the last such record, and only in the oldest hour.

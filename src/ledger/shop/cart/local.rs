@@ -187,13 +187,11 @@ impl Ledger {
     }
 
     /// Returns whether this replica would take an expanded order by one command.
-    #[doc(hidden)]
     pub fn is_local(&self, order: &CartOrder) -> bool {
         self.add_all(order, &mut LocalItems::of(self))
     }
 
     /// As [`Ledger::is_local`], for an order that must also have no bundle to expand.
-    #[doc(hidden)]
     pub fn is_local_as_requested(&self, order: &CartOrder) -> bool {
         let mut items = LocalItems::of(self);
         self.add_all(order, &mut items) && !items.has_bundle

@@ -147,7 +147,6 @@ impl PlacePlan {
 
 impl Ledger {
     /// Returns the requested lines, followed by the parts of this shard's bundles among them.
-    #[doc(hidden)]
     pub fn with_parts(&self, tenant: &str, requested: &[WholeLine]) -> (Vec<WholeLine>, Expansion) {
         let mut lines = requested.to_vec();
         let mut expansion = Expansion::default();

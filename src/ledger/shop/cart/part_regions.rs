@@ -47,7 +47,6 @@ impl CartOrder {
 impl Ledger {
     /// Returns the region that a part's line names if its bundle's line is in `of_bundle`, or
     /// `None` for the part's default region. Only the part's home shard can tell.
-    #[doc(hidden)]
     pub fn region_for_part(&self, part: NameRef<'_>, of_bundle: &str) -> Option<String> {
         let (_, item) = self.named(part)?;
         let region = item.region(Some(of_bundle))?;

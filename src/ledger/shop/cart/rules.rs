@@ -42,7 +42,6 @@ impl HoldRecord<'_> {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Checks a new cart or line, before the checks of mode and stock.
     #[inline]

@@ -171,7 +171,6 @@ impl StoredItem {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns whether any item or copy on this shard has a draw.
     #[inline]

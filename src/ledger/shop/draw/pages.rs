@@ -54,7 +54,6 @@ impl Ledger {
     }
 
     /// Lists the draws that have their value, in a fixed order.
-    #[doc(hidden)]
     pub fn draws_after(&self, after: Option<ItemRef>) -> impl Iterator<Item = DrawRef<'_>> {
         let after = after.map_or(PageId::META, |item| self.draw_page(item));
         let pages = self.draws.0.range((Bound::Excluded(after), Bound::Unbounded));

@@ -314,7 +314,6 @@ impl<'a> HistoryView<'a> {
 
 impl Ledger {
     /// Frees the memory of volumes that are now on disk.
-    #[doc(hidden)]
     pub fn drop_saved_volumes(&mut self, saved: &[VolumeName]) {
         self.volumes.unsaved.retain(|new| !saved.contains(&new.volume.name()));
     }

@@ -51,7 +51,6 @@ pub struct HistoryView<'a> {
 
 impl Ledger {
     #[inline]
-    #[doc(hidden)]
     pub fn history(&self) -> HistoryView<'_> {
         HistoryView { ledger: self }
     }

@@ -214,7 +214,6 @@ impl Ledger {
         links.map_or(Answer::Refused(Refusal::ItemNotFound), Answer::Links)
     }
 
-    #[doc(hidden)]
     pub fn linked_items(&self) -> Vec<ItemName> {
         let items = self.keys_with_links().filter_map(|item| self.live_item(item));
         items.map(|item| item.record.name.clone()).collect()

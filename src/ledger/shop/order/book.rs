@@ -26,7 +26,6 @@ impl OrderBook {
 impl<'a> NameRef<'a> {
     /// Returns the name under which users know the item's stock. A book has none.
     #[inline]
-    #[doc(hidden)]
     pub fn stock_item(self) -> Option<&'a str> {
         if OrderBook::is_named(self.item) { None } else { Some(self.item) }
     }
@@ -35,7 +34,6 @@ impl<'a> NameRef<'a> {
 impl ItemName {
     /// See [`NameRef::stock_item`].
     #[inline]
-    #[doc(hidden)]
     pub fn stock_item(&self) -> Option<&str> {
         self.borrowed().stock_item()
     }
@@ -73,7 +71,6 @@ impl Bucket {
 
 impl Ledger {
     /// Returns whether this shard has a tenant's book.
-    #[doc(hidden)]
     pub fn has_book(&self, tenant: &str) -> bool {
         self.named(OrderBook::of(tenant)).is_some()
     }

@@ -63,14 +63,12 @@ impl HoldView {
 
 impl Ledger {
     /// Returns whether a bucket's deleted item still has records, so that notes may be missing.
-    #[doc(hidden)]
     pub fn is_erasing(&self, key: BucketRef) -> bool {
         let item = key.item_ref();
         self.live_item(item).is_none() && self.buckets_of(item).any(|bucket| !bucket.is_forgotten())
     }
 
     /// Returns whether orders may wait for the notes of the next entries.
-    #[doc(hidden)]
     pub fn is_erasing_unshipped(&self) -> bool {
         if !self.follows(Rule::ErasedLineTellsOrder) {
             return false;
@@ -91,7 +89,6 @@ impl Ledger {
     }
 
     /// Returns the notes for the lines in one slot of such a bucket, or `None` after the last slot.
-    #[doc(hidden)]
     pub fn notes_of_erasure(&self, key: BucketRef, slot: u16) -> Option<Vec<Command>> {
         let name = &self.items.get(&key.item_ref())?.record.name;
         let bucket = self.buckets.get(&key)?;

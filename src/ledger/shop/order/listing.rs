@@ -110,7 +110,6 @@ impl OrderScan {
 impl Ledger {
     /// Takes one step of a scan. Returns the page once it has ended; it may be empty although more
     /// orders follow. Filed orders are not listed.
-    #[doc(hidden)]
     pub fn scan_orders(&self, tenant: &str, scan: &mut OrderScan) -> Option<FoundOrders> {
         let Some(book) = self.book_of(tenant).and_then(|key| self.buckets.get(&key)) else {
             return Some(FoundOrders::default());

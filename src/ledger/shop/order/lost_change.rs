@@ -41,7 +41,6 @@ impl Ledger {
     }
 
     /// Returns the obstacle of a change. A pause of the book is not an obstacle.
-    #[doc(hidden)]
     pub fn obstacle_of(&self, change: &ChangeOrder) -> Option<ChangeObstacle> {
         let head = self.order_without(change)?;
         let refusal = self.plan_change(head.order()?, change).err();

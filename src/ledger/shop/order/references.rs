@@ -128,7 +128,6 @@ impl Ledger {
 
     /// Returns up to `limit` of a tenant's orders that have `reference` and are older than
     /// `before`, newest first.
-    #[doc(hidden)]
     pub fn find_orders(
         &self,
         (tenant, reference): (&str, &str),

@@ -66,7 +66,6 @@ impl RowSearch {
 // A step may overrun its reads by the lines of its last row, and must still fit into one `Archive`.
 const _: () = assert!(READS_PER_STEP + super::ORDER_LINES_MAX < ARCHIVED_RECORDS_MAX);
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the records of the row that begins at `at`, if it is due at `now`.
     pub(crate) fn due_row(&self, at: RecordAddress, now: UnixMs) -> Option<Vec<HoldRef<'_>>> {

@@ -223,7 +223,6 @@ impl Ledger {
     }
 
     /// Returns the deadline of the order with this id, unless that is filed or on another shard.
-    #[doc(hidden)]
     pub fn deadline_of_order(&self, id: HoldId) -> Option<UnixMs> {
         self.head_summary_at(id.address()).map(|head| UnixMs(head.expires_at))
     }

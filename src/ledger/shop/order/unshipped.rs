@@ -175,7 +175,6 @@ impl Ledger {
     }
 
     /// Returns up to `limit` of a tenant's orders to ship that are newer than `after`.
-    #[doc(hidden)]
     pub fn unshipped_orders(
         &self,
         tenant: &str,

@@ -75,7 +75,6 @@ impl HallView<'_> {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     pub fn hall_view(&self, name: NameRef<'_>) -> Result<HallView<'_>, Refusal> {
         let (key, item) = self.named(name).ok_or(Refusal::ItemNotFound)?;

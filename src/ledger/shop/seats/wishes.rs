@@ -116,7 +116,6 @@ impl Hall {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Copies an item's hall with the units that are free now.
     pub fn hall_now(&self, name: NameRef<'_>) -> Option<HallCopy> {

@@ -13,7 +13,6 @@ const NOTICE_MS_MAX: u64 = 14 * 24 * HOUR_MS;
 /// The most buckets and records that one step may read, to keep the read lock short.
 const READS_PER_STEP: usize = 500;
 
-#[doc(hidden)]
 impl Ledger {
     /// Takes one step of the search, which begins at the default address. Returns the items with
     /// such a sale, and the address of the next step.

@@ -129,7 +129,6 @@ impl WaitLists {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Returns the size of an item's list, or `None` if no hold waits or may wait for the item.
     pub fn waiting_for(&self, name: NameRef<'_>) -> Option<WaitingTotals> {

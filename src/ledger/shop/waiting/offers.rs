@@ -31,7 +31,6 @@ enum ListStep {
     End(WaitListEntry),
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Starts an entry: serves the lists whose timers are due.
     pub(crate) fn serve_due_lists(&mut self) {

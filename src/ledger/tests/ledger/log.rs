@@ -1,16 +1,18 @@
-//! A ledger fed with encoded log entries of a chosen schema version. It uses the released paths,
+//! A ledger fed with encoded log entries of a chosen schema version. It uses the positional types,
 //! so its tests also check their conversions.
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::compat::ledger::{
-    Adjust, Answer, Change, Command, Confirm, Define, Definition, HoldId, HoldRules, ItemName,
-    Ledger, Place, Retire, SchemaVersion, Settings, ShardId, UnixMs,
+use holdfast_ledger::format::positional::{
+    Adjust, Answer, Command, Confirm, Define, Definition, Place,
 };
-use holdfast_ledger::compat::{EntryBuilder, packed};
+use holdfast_ledger::{
+    Change, HoldId, HoldRules, ItemName, Ledger, Retire, SchemaVersion, Settings, ShardId, UnixMs,
+};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::kit;
+use crate::positional;
 
 /// The default lifetime of a hold.
 pub(crate) const TTL_MS: u64 = 600_000;
@@ -35,13 +37,8 @@ impl Log {
 
     /// Encodes, decodes and applies one entry.
     pub(crate) fn append(&mut self, commands: impl IntoIterator<Item = Command>) -> Vec<Answer> {
-        let mut builder = EntryBuilder::new(usize::MAX, self.schema);
-        for command in commands {
-            assert!(builder.push(&packed(command)));
-        }
-        let payload = builder.finish(UnixMs(self.now_ms));
-        let index = kit::next_index(&self.ledger);
-        let answers = self.ledger.apply(index, &payload.batch().expect("a batch"));
+        let payload = positional::entry(commands, self.schema, UnixMs(self.now_ms), usize::MAX);
+        let answers = positional::apply(&mut self.ledger, &payload);
         let record = (&payload, &answers, self.ledger.digest());
         let record = holdfast_ledger::format::codec::encode(&record).expect("within the limit");
         self.history = xxh3_64_with_seed(&record, self.history);

@@ -8,6 +8,7 @@ mod kit;
 mod log;
 mod model;
 mod notation;
+mod positional;
 mod properties;
 mod recorded;
 mod replay;

@@ -4,7 +4,8 @@
 //! 1 and 3 come from the last release that wrote version 3. Never update them: a build that
 //! computes others diverges from running replicas.
 
-use holdfast_ledger::compat::ledger::{Change, Command, Confirm, Place, Release};
+use holdfast_ledger::format::positional::{Command, Confirm, Place};
+use holdfast_ledger::{Change, Release};
 
 use crate::log::{Log, TTL_MS, TWO_DAYS_MS, adjust, confirm, define, limited, place, retire};
 

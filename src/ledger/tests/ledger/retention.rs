@@ -5,16 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::compat::ledger::{
-    Answer, Change, Command, Extend, Found, HoldId, KeyScope, Place, Query, Release, Return,
-    SchemaVersion, ShardId, Void,
-};
+use holdfast_ledger::format::positional::{Answer, Command, Found, Place, Query, Return};
+use holdfast_ledger::{Change, Extend, HoldId, KeyScope, Release, SchemaVersion, ShardId, Void};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::kit;
 use crate::log::{Log, SETTINGS, adjust, confirm, define, limited, name, place, retire};
+use crate::positional;
 
 const SEEDS: u64 = 6;
 const ENTRIES: usize = 300;
@@ -115,7 +114,11 @@ fn compare_replicas(seed: u64, schema: u16) -> usize {
         loaded.now_ms = running.now_ms;
         let commands = shop.entry();
         for command in &commands {
-            assert_eq!(loaded.ledger.foresee(command), running.ledger.foresee(command), "{at}");
+            assert_eq!(
+                positional::precheck(&loaded.ledger, command),
+                positional::precheck(&running.ledger, command),
+                "{at}"
+            );
         }
         let answers = running.append(commands.clone());
         assert_eq!(loaded.append(commands), answers, "{at}");
@@ -131,13 +134,14 @@ fn compare_replicas(seed: u64, schema: u16) -> usize {
         }
         for query in shop.queries() {
             assert_eq!(
-                loaded.ledger.query(&query),
-                running.ledger.query(&query),
+                positional::query(&loaded.ledger, &query),
+                positional::query(&running.ledger, &query),
                 "{at}: {query:?}"
             );
         }
     }
-    let found = |id| running.ledger.query(&Query::Hold { id, tenant: "t".to_owned() });
+    let found =
+        |id| positional::query(&running.ledger, &Query::Hold { id, tenant: "t".to_owned() });
     ids.into_iter().filter(|id| found(*id) == Found::NotFound).count()
 }
 

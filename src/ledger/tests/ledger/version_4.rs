@@ -1,22 +1,25 @@
 //! The rules of schema version 4.
 
-use holdfast_ledger::compat::ledger::{
-    Answer, Change, Command, Commands, Confirm, Delete, EntryBudget, Extend, LogIndex, Place,
-    PlaceRef, Precheck, QUANTITY_MAX, Refusal, RegionOrdinal, Return, SchemaVersion, UnixMs,
+use holdfast_ledger::format::positional::{
+    Answer, Command, Confirm, Freeze, Place, Refusal, Return,
+};
+use holdfast_ledger::{
+    Change, DeleteAtRevision, EntryBudget, Extend, LogIndex, RegionOrdinal, SchemaVersion, UnixMs,
 };
 
 use crate::log::{
     Log, TTL_MS, TWO_DAYS_MS, adjust, confirm, define, limited, name, place, restart, retire,
 };
+use crate::positional;
 
 /// Applies a command after checking that the gate decides the same.
 fn decide(log: &mut Log, command: Command) -> Answer {
     log.append([]);
-    let precheck = log.ledger.foresee(&command);
+    let precheck = positional::precheck(&log.ledger, &command);
     let answer = log.one(command);
     match precheck {
-        Precheck::Answer(precheck) => assert_eq!(precheck, answer),
-        Precheck::Admit(_) => assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}"),
+        Err(precheck) => assert_eq!(*precheck, answer),
+        Ok(_) => assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}"),
     }
     answer
 }
@@ -38,9 +41,7 @@ fn lacks_buyer(answer: &Answer) -> bool {
 /// An entry without commands from a build that proposes another budget.
 struct ForeignEntry(UnixMs, EntryBudget);
 
-impl Commands for ForeignEntry {
-    type Place = Place;
-
+impl holdfast_ledger::Commands for ForeignEntry {
     fn stamp(&self) -> UnixMs {
         self.0
     }
@@ -53,11 +54,11 @@ impl Commands for ForeignEntry {
         0
     }
 
-    fn placing(&self, _: usize) -> Option<PlaceRef<'_>> {
+    fn placing(&self, _: usize) -> Option<holdfast_ledger::PlaceRef<'_>> {
         None
     }
 
-    fn other(&self, _: usize) -> Option<&Command> {
+    fn other(&self, _: usize) -> Option<&holdfast_ledger::Command> {
         None
     }
 }
@@ -68,7 +69,7 @@ fn entry_forgets_as_many_receipts_as_its_own_budget_allows() {
     log.lapse("x", 100);
     let mut budget = EntryBudget::proposed(0);
     budget.forgotten_records = 7;
-    log.ledger.apply(LogIndex(9), &ForeignEntry(UnixMs(TWO_DAYS_MS), budget));
+    log.ledger.apply_entry(LogIndex(9), &ForeignEntry(UnixMs(TWO_DAYS_MS), budget));
     assert_eq!(log.ledger.figures().holds_ended, 93);
 }
 
@@ -79,7 +80,9 @@ fn required_buyer_binds_placements_rows_and_reacquire_but_not_retries() {
         let anonymous = |key| Place { buyer: None, ..place("x", key, 1) };
         create(&mut log, "x");
         let earlier = log.hold(anonymous("earlier"));
-        log.one(define("x", 10, limited(limit).requiring_buyer()));
+        let mut definition = holdfast_ledger::Definition::from(limited(limit));
+        definition.buyer_required = true;
+        log.one(define("x", 10, definition.exactly().expect("version 4 has it")));
         restart(&mut log);
         assert!(lacks_buyer(&decide(&mut log, Command::Place(anonymous("a")))));
         assert!(is_replay(&decide(&mut log, Command::Place(anonymous("earlier")))));
@@ -89,14 +92,6 @@ fn required_buyer_binds_placements_rows_and_reacquire_but_not_retries() {
         assert_eq!(matches!(answers[2], Answer::Placed(_)), limit.is_none());
         log.now_ms += TTL_MS;
         assert!(lacks_buyer(&decide(&mut log, Command::Confirm(confirm(earlier)))));
-    }
-}
-
-#[test]
-fn requiring_a_buyer_keeps_every_limit_valid_or_not() {
-    for limit in [None, Some(0), Some(1), Some(QUANTITY_MAX), Some(u64::MAX)] {
-        assert!(!limited(limit).buyer_required());
-        assert_eq!(limited(limit).requiring_buyer().requiring_buyer().buyer_limit(), limit);
     }
 }
 
@@ -154,7 +149,10 @@ fn revisions_of_an_item_deleted_before_the_upgrade_do_not_come_back() {
 #[test]
 fn conditional_deletion_checks_the_revision_when_it_is_applied() {
     let mut log = Log::new(4);
-    let delete = |revision| Command::DeleteBegin(Delete::at_revision(name("x"), revision));
+    let delete = |revision| {
+        let delete = DeleteAtRevision { name: name("x"), revision };
+        holdfast_ledger::Command::DeleteAtRevision(delete).exactly().expect("version 4 has it")
+    };
     create(&mut log, "x");
     let answers = log.append([adjust("x", "a", Change::Raise(1)), delete(1)]);
     assert_eq!(answers[1], Answer::Refused(Refusal::RevisionMismatch { revision: 2 }));
@@ -225,7 +223,8 @@ fn sale_keeps_both_references_through_retention_and_restart() {
         restart(&mut log);
         let again = log.one(Command::Confirm(confirm(id)));
         let Answer::Hold { hold, .. } = again else { panic!("{again:?}") };
-        assert_eq!((hold.placement_reference(), hold.note()), (reference, Some(&*longest)));
+        let hold = holdfast_ledger::HoldView::from(*hold);
+        assert_eq!((hold.reference.as_deref(), hold.note.as_deref()), (reference, Some(&*longest)));
     }
 }
 

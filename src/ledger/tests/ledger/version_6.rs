@@ -1,18 +1,16 @@
 //! The rules of schema version 6, and the switch to them.
 
 use holdfast_ledger::Rule;
-use holdfast_ledger::compat::ledger::{Answer, Command, Extend, Refusal, SchemaVersion, UnixMs};
-use holdfast_ledger::compat::{EntryBuilder, packed};
 use holdfast_ledger::format::payload::Payload;
+use holdfast_ledger::format::positional::{Answer, Command, Refusal};
+use holdfast_ledger::{Extend, SchemaVersion, UnixMs};
 
 use crate::log::{Log, define, limited, place, restart};
+use crate::positional;
 
 fn run_of_placements(schema: u16, bytes_max: usize) -> Vec<u8> {
-    let mut builder = EntryBuilder::new(bytes_max, SchemaVersion(schema));
-    for number in 0..100 {
-        builder.push(&packed(Command::Place(place("x", &format!("k{number}"), 1))));
-    }
-    builder.finish(UnixMs(5)).0.to_vec()
+    let commands = (0..100).map(|number| Command::Place(place("x", &format!("k{number}"), 1)));
+    positional::entry(commands, SchemaVersion(schema), UnixMs(5), bytes_max).0.to_vec()
 }
 
 #[test]
@@ -50,7 +48,7 @@ fn run_of_placements_keeps_its_packed_form_and_its_bound() {
 
 #[test]
 fn entry_that_names_an_unknown_version_or_is_cut_is_not_read() {
-    let is_read = |bytes: &[u8]| Payload(bytes.to_vec().into()).batch().is_ok();
+    let is_read = |bytes: &[u8]| Payload(bytes.to_vec().into()).decode().is_ok();
     let whole = run_of_placements(6, 200);
     assert!(is_read(&whole));
     assert!((0..whole.len()).all(|end| !is_read(&whole[..end])));

@@ -29,7 +29,7 @@ pub(super) const TEXT_BYTES_MAX: usize = 255;
 pub(crate) async fn adopt(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (offer, rule) = call.fields()?.parse(read_offer)?;
-    response::ok(&state.node.adopt_under(offer, rule).await.map_err(refused)?)
+    response::ok(&state.node.adopt(offer, rule).await.map_err(refused)?)
 }
 
 pub(crate) fn adopt_doc() -> RouteDoc {

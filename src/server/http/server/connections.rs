@@ -16,7 +16,6 @@ pub(crate) const SURPLUS_MAX: usize = 64;
 
 /// The connections that are open, over all HTTP threads of a node. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-// Released: its public shape is fixed.
 pub struct Connections {
     inner: Arc<ConnectionCounts>,
 }

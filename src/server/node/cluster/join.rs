@@ -95,22 +95,12 @@ impl NodeController {
     /// Joins the cluster at one of `urls`, with a token from `holdfast node add`, retrying until a
     /// member responds. Does nothing on a node that belongs to a cluster or was removed from one.
     ///
+    /// Boxed for the same reason as [`Node::start`](crate::node::Node::start).
+    ///
     /// # Errors
     ///
     /// A message if the cluster refuses or this machine cannot join.
-    pub async fn join(
-        self: &Arc<NodeController>,
-        urls: &[String],
-        token: &str,
-    ) -> Result<(), String> {
-        self.join_with(urls, token, Credentials::default()).await
-    }
-
-    /// Like [`NodeController::join`], trusting the authorities of `credentials`.
-    ///
-    /// Boxed for the same reason as [`Node::start_with`](crate::node::Node::start_with).
-    #[doc(hidden)]
-    pub fn join_with<'a>(
+    pub fn join<'a>(
         self: &'a Arc<NodeController>,
         urls: &'a [String],
         token: &'a str,

@@ -39,7 +39,6 @@ use crate::tls::port::PortTls;
 use crate::trace::Tracer;
 
 /// A running node of this process.
-// Released: its public shape is fixed.
 pub struct Node {
     controller: Arc<NodeController>,
     state: Arc<http::HttpState>,
@@ -128,8 +127,7 @@ impl Node {
     ///
     /// The future is boxed so that only this crate compiles it. Each crate that awaits an
     /// `async fn` compiles it again, with the tasks that it starts: here, all of Raft.
-    #[doc(hidden)]
-    pub fn start_with(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
+    pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
         Box::pin(Node::assemble(config))
     }
 
@@ -213,7 +211,6 @@ impl Node {
     }
 
     /// While set, `/readyz` answers 503 and calls under `/v1` wait.
-    #[doc(hidden)]
     pub fn set_founding(&self, is_founding: bool) {
         let stage = if is_founding { ServiceStage::Founding } else { ServiceStage::Serving };
         self.state.lifecycle.enter(stage);
@@ -238,7 +235,7 @@ impl Node {
         self.stop().await;
     }
 
-    /// Boxed for the same reason as [`Node::start_with`].
+    /// Boxed for the same reason as [`Node::start`].
     fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
@@ -272,7 +269,7 @@ pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> 
     Arc::new(move |local| Network::tcp_with(local, limits.clone(), taken, tls.clone()))
 }
 
-/// Returns a factory for an empty network: [`Node::start_with`] refuses to run in a simulated
+/// Returns a factory for an empty network: [`Node::start`] refuses to run in a simulated
 /// build.
 #[cfg(feature = "sim")]
 pub(crate) fn network_factory(limits: PeerLimits, _: Option<Arc<PortTls>>) -> NetworkOf {

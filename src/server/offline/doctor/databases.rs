@@ -17,7 +17,6 @@ const COPY_SLACK_BYTES: u64 = 32 << 20;
 /// The condition of a page database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
-// Released: its public shape is fixed.
 pub enum DatabaseState {
     /// The database holds no checkpoint.
     #[default]
@@ -34,7 +33,6 @@ pub enum DatabaseState {
 
 /// One page database.
 #[derive(Debug, Clone, Default, Serialize)]
-// Released: its public shape is fixed.
 pub struct DatabaseFacts {
     /// `a` or `b`.
     pub name: &'static str,

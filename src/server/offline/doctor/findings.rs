@@ -12,7 +12,6 @@ use crate::storage::identity::UNFINISHED_FILE;
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-// Released: its public shape is fixed.
 pub enum Severity {
     /// Informational: the next start repairs it.
     Note,
@@ -24,7 +23,6 @@ pub enum Severity {
 
 /// One problem in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-// Released: its public shape is fixed.
 pub struct Finding {
     /// The severity.
     pub severity: Severity,

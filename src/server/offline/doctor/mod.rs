@@ -28,7 +28,6 @@ pub use findings::{Finding, Severity};
 
 /// Options for [`inspect`].
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct InspectOptions {
     /// The directory into which page databases are copied, one at a time, to recompute their
     /// digests.
@@ -40,7 +39,6 @@ pub struct InspectOptions {
 /// The kind of an inspected directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-// Released: its public shape is fixed.
 pub enum DirectoryKind {
     /// The directory of an initialised node, or the remains of one.
     Node,
@@ -52,7 +50,6 @@ pub enum DirectoryKind {
 
 /// The report on a data directory.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct Inspection {
     /// The directory.
     pub dir: String,
@@ -78,7 +75,6 @@ pub struct Inspection {
 
 /// The identity stored in a data directory.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct IdentityFacts {
     /// The cluster id, in hex.
     pub cluster_id: String,
@@ -96,7 +92,6 @@ pub struct IdentityFacts {
 
 /// An entry of the `members` file.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct MemberFacts {
     /// The node id.
     pub node: NodeId,
@@ -113,7 +108,6 @@ pub struct MemberFacts {
 /// The condition of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
-// Released: its public shape is fixed.
 pub enum LogVerdict {
     /// The log is intact.
     #[default]
@@ -132,7 +126,6 @@ pub enum LogVerdict {
 
 /// The write-ahead log.
 #[derive(Debug, Clone, Default, Serialize)]
-// Released: its public shape is fixed.
 pub struct LogFacts {
     /// The condition.
     pub verdict: LogVerdict,
@@ -156,7 +149,6 @@ pub struct LogFacts {
 
 /// One shard.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct ShardFacts {
     /// The shard number.
     pub shard: ShardId,
@@ -176,7 +168,6 @@ pub struct ShardFacts {
 
 /// A vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-// Released: its public shape is fixed.
 pub struct VoteFacts {
     /// The term.
     pub term: u64,
@@ -188,7 +179,6 @@ pub struct VoteFacts {
 
 /// The disk that the directory is on.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
-// Released: its public shape is fixed.
 pub struct DiskFacts {
     /// Free space, in bytes.
     pub free_bytes: Option<u64>,

@@ -28,7 +28,6 @@ pub fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
     files::MEMBERS.read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
 }
 
-#[doc(hidden)]
 impl ClusterRecovery {
     /// Returns every member on record. A node that has moved may appear with each of its addresses.
     pub fn members(&self) -> BTreeSet<MemberSpec> {

@@ -10,7 +10,6 @@ use super::SourceDirectory;
 
 /// The cluster's voters, and those that can be restarted as they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-// Released: its public shape is fixed.
 pub struct Voters {
     /// All voters recorded in the directories.
     pub all: BTreeSet<NodeId>,

@@ -76,7 +76,6 @@ use crate::storage::{DataDirError, Identity, RealDisk};
 
 /// The reason a recovery failed.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum RecoverError {
     /// A directory cannot be read, or a node is running in it.
     #[error(transparent)]
@@ -100,7 +99,6 @@ fn unwritten(to: &Path, error: &io::Error) -> RecoverError {
 }
 
 /// The state of every shard, with every item paused, ready to be written.
-// Released: its public shape is fixed.
 pub struct ClusterRecovery {
     left: RecoveryPlan,
     found: Reconciliation,
@@ -193,7 +191,6 @@ impl ClusterRecovery {
     }
 
     /// As [`ClusterRecovery::read`], with options.
-    #[doc(hidden)]
     pub fn read_with(
         dirs: &[PathBuf],
         scratch: &Path,
@@ -209,7 +206,6 @@ impl ClusterRecovery {
     /// # Errors
     ///
     /// [`RecoverError`] if an item cannot be paused, which is a bug.
-    #[doc(hidden)]
     pub fn from_backup(
         state: BackupState,
         options: &RecoveryOptions,
@@ -278,19 +274,16 @@ impl ClusterRecovery {
     }
 
     /// Returns the carts that are sold only in part. [`RecoveryPlan::doubts`] describes them.
-    #[doc(hidden)]
     pub fn broken_carts(&self) -> &[BrokenCart] {
         &self.found.broken_carts
     }
 
     /// Returns the result of [`RecoveryOptions::sales`].
-    #[doc(hidden)]
     pub fn sales(&self) -> &SalesReport {
         &self.found.sales
     }
 
     /// Returns the items that were on sale and are not in doubt, by tenant and name.
-    #[doc(hidden)]
     pub fn resumable(&self) -> Vec<ItemName> {
         let doubts = self.left.doubts.iter().map(|doubt| (&doubt.tenant, &doubt.item));
         let doubts: BTreeSet<_> = doubts.collect_tree();
@@ -299,24 +292,20 @@ impl ClusterRecovery {
     }
 
     /// Returns the payments whose verdicts may be lost.
-    #[doc(hidden)]
     pub fn sales_window(&self) -> SalesWindow {
         self.window
     }
 
     /// Returns the number of items that have had a count or an allowance.
-    #[doc(hidden)]
     pub fn tracked_items(&self) -> usize {
         self.tracked_items
     }
 
     /// Returns the volumes of history that the new cluster will list and lack.
-    #[doc(hidden)]
     pub fn missing_volumes(&self) -> &MissingVolumes {
         &self.missing
     }
 
-    #[doc(hidden)]
     pub fn ledgers(&self) -> &[Ledger] {
         &self.ledgers
     }
@@ -341,8 +330,7 @@ impl ClusterRecovery {
 
     /// As [`ClusterRecovery::write`], with files for the operator. Also returns their paths.
     ///
-    /// Boxed for the same reason as [`Node::start_with`](crate::node::Node::start_with).
-    #[doc(hidden)]
+    /// Boxed for the same reason as [`Node::start`](crate::node::Node::start).
     pub fn write_with<'a>(
         self,
         to: &'a Path,

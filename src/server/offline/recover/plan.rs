@@ -10,7 +10,6 @@ use crate::storage::LogPosition;
 
 /// The recovered state of one shard.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct RecoveredShard {
     /// The shard.
     pub shard: ShardId,
@@ -62,7 +61,6 @@ impl RecoveredShard {
 
 /// An item that needs an operator's decision before it is resumed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-// Released: its public shape is fixed.
 pub struct ItemWarning {
     /// The tenant.
     pub tenant: String,
@@ -82,7 +80,6 @@ impl ItemWarning {
 
 /// The state that a recovery would preserve.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct RecoveryPlan {
     /// The cluster id, in hex.
     pub cluster_id: String,
@@ -104,7 +101,6 @@ pub struct RecoveryPlan {
 
 /// Operator overrides for the safety checks of a recovery.
 #[derive(Debug, Clone, Copy, Default)]
-// Released: its public shape is fixed.
 pub struct RecoverOverrides {
     /// The cluster previously recovered from these directories is permanently gone.
     pub again: bool,
@@ -114,7 +110,6 @@ pub struct RecoverOverrides {
 
 /// The cluster that a recovery created.
 #[derive(Debug, Clone, Serialize)]
-// Released: its public shape is fixed.
 pub struct RecoveredCluster {
     /// The new cluster id, in hex.
     pub cluster_id: String,

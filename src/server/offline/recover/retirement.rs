@@ -18,7 +18,6 @@ const COMPLETE: &str = "That cluster was made, and has the stock that was here."
 
 /// A directory retired by an earlier recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-// Released: its public shape is fixed.
 pub struct RetiredDirectory {
     /// The directory.
     pub dir: String,

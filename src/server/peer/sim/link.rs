@@ -7,7 +7,6 @@ const PACED_PACKET_BYTES: usize = 16 << 10;
 
 /// The lasting faults of one direction. The default has none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SimLink {
     /// Added to the delay of every packet.
     pub delay: Duration,

@@ -35,7 +35,6 @@ pub(super) use socket::{
 
 /// The delays and losses of a simulated network, apart from injected faults.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct SimDefaults {
     /// The shortest delay of a packet.
     pub delay_min: Duration,
@@ -63,7 +62,6 @@ impl Default for SimDefaults {
 
 /// The counters of a simulated network. Tests use them to check that a fault took effect.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct SimCounters {
     /// Packets that arrived.
     pub delivered: u64,
@@ -88,7 +86,6 @@ const KEEPALIVE: Duration = Duration::from_secs(7);
 
 /// A network for all the simulated nodes of one run. Clones are the same network.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct SimNetwork {
     state: Arc<Mutex<SimState>>,
 }
@@ -150,14 +147,12 @@ impl SimNetwork {
     }
 
     /// Changes the lasting faults of the direction `from` → `to`.
-    #[doc(hidden)]
     pub fn degrade(&self, from: NodeId, to: NodeId, change: impl FnOnce(&mut SimLink)) {
         change(self.lock().links.entry((from, to)).or_default());
     }
 
     /// Breaks the connections that a node has accepted and drops further dials to it (`on`), or
     /// admits them again. The node's own dials still pass.
-    #[doc(hidden)]
     pub fn firewall(&self, node: NodeId, on: bool) {
         let mut state = self.lock();
         if on {

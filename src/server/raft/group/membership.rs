@@ -25,7 +25,6 @@ use crate::storage::LogPosition;
 
 /// A group's latest membership entry, committed or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Membership {
     /// The entry's position.
     pub at: Option<LogPosition>,
@@ -39,19 +38,18 @@ pub struct Membership {
 
 impl Membership {
     /// Returns whether a change of voters is in progress or was interrupted.
-    pub fn is_joint(&self) -> bool {
+    pub(crate) fn is_joint(&self) -> bool {
         self.voters.len() > 1
     }
 
     /// Returns the union of the voter sets.
-    pub fn all_voters(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn all_voters(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect_tree()
     }
 }
 
 /// A change of a group's members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum MemberChange {
     /// Adds learners.
     Learners(BTreeMap<NodeId, Member>),
@@ -117,7 +115,7 @@ impl Group {
     /// Blocks membership changes until the guard is dropped. Returns `None` while a change is
     /// incomplete. A leadership transfer needs the guard, so that its target is not demoted
     /// meanwhile.
-    pub fn keep_members(&self) -> Option<tokio::sync::OwnedMutexGuard<()>> {
+    pub(crate) fn keep_members(&self) -> Option<tokio::sync::OwnedMutexGuard<()>> {
         let membership_lock = Arc::clone(&self.membership_lock).try_lock_owned().ok()?;
         let membership = self.membership();
         (membership.committed && !membership.is_joint()).then_some(membership_lock)
@@ -128,11 +126,6 @@ impl Group {
         index_of(self.raft.metrics().borrow_watched().local_committed)
     }
 
-    /// Returns the time between two heartbeats.
-    pub fn heartbeat(&self) -> Duration {
-        self.context.options.heartbeat
-    }
-
     /// Changes the membership if `leader` still leads and the latest membership entry is still
     /// `at`. Waits up to `within` for the change to be committed and applied.
     ///
@@ -140,7 +133,8 @@ impl Group {
     ///
     /// A message. Unless it starts with `refused`, the change may still take effect; check
     /// [`Group::membership`].
-    pub async fn change_members(
+    #[cfg(test)]
+    pub(crate) async fn change_members(
         &self,
         change: MemberChange,
         leader: LeaderId,

@@ -47,7 +47,6 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// One shard's Raft group on this node. Clones share it.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct Group {
     pub(super) raft: Arc<Raft>,
     pub(super) replica: Arc<Replica>,
@@ -77,7 +76,6 @@ pub(super) struct GroupContext {
 
 /// A leadership that this node believes it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct Leadership {
     /// Term and node.
     pub id: LeaderId,
@@ -88,7 +86,6 @@ pub struct Leadership {
 
 /// The reason a proposal was not applied on this node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum ProposeError {
     /// The entry was definitely not appended.
     #[error("not appended: this node does not lead (the leader is {leader:?})")]
@@ -124,7 +121,6 @@ impl Future for Proposal {
 
 /// A replica's Raft role.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub enum Role {
     /// Leads the group.
     Leader,
@@ -141,7 +137,6 @@ pub enum Role {
 
 /// A group's state, for monitoring.
 #[derive(Debug, Clone, Default)]
-// Released: its public shape is fixed.
 pub struct GroupState {
     /// The Raft term.
     pub term: u64,
@@ -254,7 +249,7 @@ impl Group {
     }
 
     /// Returns whether a message from the leader arrived within `time`.
-    pub fn heard_leader_within(&self, time: Duration) -> bool {
+    pub(crate) fn heard_leader_within(&self, time: Duration) -> bool {
         self.replica.leader_contact.within(time)
     }
 
@@ -265,7 +260,6 @@ impl Group {
     /// # Errors
     ///
     /// [`ProposeError::Unknown`] if the Raft core has stopped.
-    #[doc(hidden)]
     pub async fn submit(
         &self,
         payload: Payload,
@@ -285,7 +279,7 @@ impl Group {
     /// # Errors
     ///
     /// A message if this node does not lead or no quorum responds by `deadline`.
-    pub async fn read_index(&self, deadline: Instant) -> Result<(), String> {
+    pub(crate) async fn read_index(&self, deadline: Instant) -> Result<(), String> {
         if planted(Fault::LeaseRead)
             && let Some(acked) = self.leadership().and_then(|leadership| leadership.acked)
             && runtime::now()
@@ -307,18 +301,18 @@ impl Group {
     /// # Errors
     ///
     /// A message if the Raft core has stopped.
-    pub async fn transfer_to(&self, node: NodeId) -> Result<(), String> {
+    pub(crate) async fn transfer_to(&self, node: NodeId) -> Result<(), String> {
         self.raft.trigger().transfer_leader(node.0).await.map_err(|fatal| fatal.to_string())
     }
 
     /// Sets whether this node may stand for election.
-    pub fn set_electable(&self, electable: bool) {
+    pub(crate) fn set_electable(&self, electable: bool) {
         self.context.electable.store(electable, Ordering::Release);
         self.raft.runtime_config().elect(electable);
     }
 
     /// Returns whether this node may stand for election.
-    pub fn is_electable(&self) -> bool {
+    pub(crate) fn is_electable(&self) -> bool {
         self.context.electable.load(Ordering::Acquire)
     }
 
@@ -370,7 +364,8 @@ impl Group {
     /// # Errors
     ///
     /// As [`Group::checkpoint`].
-    pub async fn regular_checkpoint(&self) -> std::io::Result<LogPosition> {
+    #[cfg(test)]
+    pub(crate) async fn regular_checkpoint(&self) -> std::io::Result<LogPosition> {
         self.checkpoint_before((u64::MAX, u64::MAX)).await
     }
 
@@ -411,20 +406,13 @@ impl Group {
         Ok(())
     }
 
-    /// Returns whether either checkpoint lacks applied entries. The shared log retains those
-    /// entries, and everything that other shards have written since.
-    pub fn holds_log_back(&self) -> bool {
-        let covered = self.checkpoints.purge_limit().map(|at| at.index);
-        self.replica.read().applied.map(|at| at.index) > covered
-    }
-
     /// Like [`Group::checkpoint`], but also purges entries that the receiver of a checkpoint still
     /// needs. That member will be sent a newer checkpoint.
     ///
     /// # Errors
     ///
     /// As [`Group::checkpoint`].
-    pub async fn checkpoint_to_make_room(&self) -> std::io::Result<LogPosition> {
+    pub(crate) async fn checkpoint_to_make_room(&self) -> std::io::Result<LogPosition> {
         self.throttle.drop_pins();
         self.checkpoint().await
     }

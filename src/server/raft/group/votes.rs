@@ -19,7 +19,7 @@ impl Group {
     /// # Errors
     ///
     /// A message if the Raft core has stopped.
-    pub async fn step_down(&self, term: u64, to: NodeId) -> Result<(), String> {
+    pub(crate) async fn step_down(&self, term: u64, to: NodeId) -> Result<(), String> {
         let own = VoteOf::<TypeConfig>::new_committed(term, self.context.options.node.0);
         let known = self.raft.with_raft_state(move |state| {
             (*state.vote_ref() == own).then(|| state.log_ids.last().cloned())

@@ -11,7 +11,6 @@ use crate::raft::entry::Member;
 
 /// The members' addresses, and the (node id, log uuid) pairs whose votes and appends are accepted.
 #[derive(Debug, Clone, Default)]
-// Released: its public shape is fixed.
 pub struct PeerDirectory {
     members: Arc<RwLock<BTreeMap<NodeId, Member>>>,
 }

@@ -41,7 +41,11 @@ impl Group {
 
     /// Collects the digest at `index` from every voter, including this node. Omits voters that
     /// cannot supply it by `deadline`.
-    pub async fn digests_at(&self, index: LogIndex, deadline: Instant) -> BTreeMap<NodeId, u128> {
+    pub(crate) async fn digests_at(
+        &self,
+        index: LogIndex,
+        deadline: Instant,
+    ) -> BTreeMap<NodeId, u128> {
         let own = self.context.options.node;
         let polls = self.state().voters.into_iter().map(|voter| async move {
             let digest = if voter == own {
@@ -74,7 +78,7 @@ impl Group {
     /// # Errors
     ///
     /// A message if the notification was not delivered.
-    pub async fn accuse(
+    pub(crate) async fn accuse(
         &self,
         node: NodeId,
         accusation: DigestMismatch,

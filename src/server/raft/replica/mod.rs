@@ -54,12 +54,10 @@ use crate::storage::{CheckpointState, LogPosition};
 const WAITING_ORDER_LAG_MS_MAX: u64 = 1_000;
 
 /// A callback that receives the time taken to apply each entry.
-// Released: its public shape is fixed.
 pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
 
 /// A notice that this replica's digest differs from the majority's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct DigestMismatch {
     /// The index.
     pub index: LogIndex,
@@ -68,7 +66,6 @@ pub struct DigestMismatch {
 }
 
 /// One shard's state on this node.
-// Released: its public shape is fixed.
 pub struct Replica {
     shard: ShardId,
     settings: Settings,
@@ -193,13 +190,13 @@ impl Replica {
 
     /// Returns how long ago this node made or received its last checkpoint; `None` when it has not
     /// since it started.
-    pub fn checkpoint_age(&self) -> Option<Duration> {
+    pub(crate) fn checkpoint_age(&self) -> Option<Duration> {
         let made = *self.checkpoint_made.lock();
         made.map(|at| runtime::now() - at)
     }
 
     /// Reports each entry's apply time to `timer`. Only the first call has an effect.
-    pub fn time_entries(&self, timer: EntryTimer) {
+    pub(crate) fn time_entries(&self, timer: EntryTimer) {
         self.timer.set(timer).ok();
     }
 
@@ -245,7 +242,7 @@ impl Replica {
     }
 
     /// Sets whether the state has diverged from the log.
-    pub fn set_suspect(&self, suspect: bool) {
+    pub(crate) fn set_suspect(&self, suspect: bool) {
         self.suspect.store(suspect, Ordering::Release);
     }
 
@@ -255,17 +252,16 @@ impl Replica {
     }
 
     /// Records another node's report that this replica differs from the majority.
-    pub fn accuse(&self, accusation: DigestMismatch) {
+    pub(crate) fn accuse(&self, accusation: DigestMismatch) {
         *self.accusation.lock() = Some(accusation);
     }
 
     /// Takes the last mismatch report, for verification.
-    pub fn take_accusation(&self) -> Option<DigestMismatch> {
+    pub(crate) fn take_accusation(&self) -> Option<DigestMismatch> {
         self.accusation.lock().take()
     }
 
     /// Changes the ledger outside the log, to test divergence handling.
-    #[doc(hidden)]
     pub fn corrupt_for_test(&self, change: impl FnOnce(&mut Ledger)) {
         change(&mut self.state.write().ledger);
     }
@@ -276,7 +272,6 @@ impl Replica {
     }
 
     /// Locks the state for reading. Release it quickly: it blocks apply.
-    #[doc(hidden)]
     pub fn read(&self) -> RecursiveRwLockReadGuard<'_, AppliedState> {
         self.state.read()
     }
@@ -314,7 +309,6 @@ impl Replica {
     }
 
     /// Locks the state for reading if that does not block.
-    #[doc(hidden)]
     pub fn try_read(&self) -> Option<RecursiveRwLockReadGuard<'_, AppliedState>> {
         self.state.try_read()
     }

@@ -11,7 +11,6 @@ use crate::storage::LogPosition;
 
 /// A callback that receives a shard's position and ledger after each entry, on every replica.
 /// [`Life::present`](crate::runtime::life::Life::present) identifies the node.
-// Released: its public shape is fixed.
 pub type ApplyObserver = Rc<dyn Fn(ShardId, LogPosition, &Ledger)>;
 
 thread_local! {

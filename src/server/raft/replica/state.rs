@@ -14,7 +14,6 @@ const DIGEST_MARKS_KEPT: usize = 16;
 
 /// The ledger and how far it has been applied.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct AppliedState {
     /// The ledger.
     pub ledger: Ledger,
@@ -41,7 +40,7 @@ impl AppliedState {
 
     /// Returns whether a deadline or a sale's opening or closing time may have passed since the
     /// last entry. A refusal from this state could then be wrong.
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         let known = self.ledger.now();
         let next = [self.ledger.next_due(), self.ledger.next_turn()];
         let has_come = |at: UnixMs| self.time().is_none_or(|now| at <= now);
@@ -63,13 +62,8 @@ impl AppliedState {
     }
 
     /// Returns the digest that was marked at this index, if it is still remembered.
-    pub fn digest_at(&self, index: LogIndex) -> Option<u128> {
+    pub(crate) fn digest_at(&self, index: LogIndex) -> Option<u128> {
         self.digest_marks.0.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
-    }
-
-    /// Returns the last index at which a digest was marked.
-    pub fn last_digest_mark(&self) -> Option<(LogIndex, u128)> {
-        self.digest_marks.0.back().copied()
     }
 }
 

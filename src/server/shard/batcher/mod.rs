@@ -44,7 +44,6 @@ struct EntryShare {
 }
 
 /// Returns the wall clock, or `None` while it does not agree with a majority of the members.
-// Released: its public shape is fixed.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
 
 /// An entry that was handed to Raft and is not decided.

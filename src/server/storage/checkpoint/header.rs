@@ -14,7 +14,6 @@ const CHECKPOINT_VERSION: u16 = 1;
 
 /// The owner of a checkpoint. Databases with different origins are never mixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct CheckpointOrigin {
     /// The cluster.
     pub cluster: [u8; 16],
@@ -48,7 +47,6 @@ impl CheckpointOrigin {
 
 /// The ledger's state at the checkpoint: the part of the header that a snapshot transfers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct CheckpointState {
     /// The last entry that was applied; `None` before the first.
     pub position: Option<LogPosition>,
@@ -62,7 +60,6 @@ pub struct CheckpointState {
 
 /// The header of one checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct CheckpointHeader {
     /// Numbers this shard's checkpoints on this node, including received ones. The good database
     /// with the higher number is current.

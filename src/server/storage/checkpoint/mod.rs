@@ -50,7 +50,6 @@ const LOAD_CHUNK_BYTES: usize = 1 << 20;
 
 /// A failure to write or read a checkpoint.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum CheckpointError {
     /// Another checkpoint is being written or received. Nothing was done.
     #[error("another checkpoint is being {0}")]
@@ -106,7 +105,6 @@ impl From<CheckpointError> for io::Error {
 
 /// The state of one of the two databases.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum DatabaseState {
     /// The database does not exist.
     Empty,
@@ -127,7 +125,6 @@ impl DatabaseState {
 
 /// The two page databases of one shard. Clones share their state.
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct Checkpoints {
     shared: Arc<CheckpointsShared>,
 }

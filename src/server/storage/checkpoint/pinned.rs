@@ -87,7 +87,6 @@ impl Drop for CheckpointPin {
 
 /// The checkpoint that was current when it was pinned. Clones share one private copy of it.
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct PinnedCheckpoint {
     pin: Arc<CheckpointPin>,
 }
@@ -116,7 +115,6 @@ impl PinnedCheckpoint {
 
 /// A verified private copy of one database, to load the ledger from.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct CheckpointReader {
     copy: PinnedCheckpoint,
 }

@@ -27,7 +27,6 @@ impl Checkpoints {
 
 /// A checkpoint that is being received. Dropping it leaves its database empty.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct CheckpointReceiver {
     open: OpenDatabase,
     last: Option<PageKey>,
@@ -112,7 +111,6 @@ impl CheckpointReceiver {
 
 /// A received checkpoint that is durable but not yet current. Dropping it empties its database.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct ReceivedCheckpoint {
     open: OpenDatabase,
     header: Arc<CheckpointHeader>,
@@ -125,7 +123,7 @@ impl ReceivedCheckpoint {
     }
 
     /// Makes the checkpoint current, without I/O. The caller must replace its ledger to match.
-    pub fn make_current(self) -> Arc<CheckpointHeader> {
+    pub(crate) fn make_current(self) -> Arc<CheckpointHeader> {
         self.open.make_current(self.header, true)
     }
 }

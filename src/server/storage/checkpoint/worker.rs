@@ -36,7 +36,6 @@ mod real {
 
     /// A thread for blocking work on page databases. Clones share it.
     #[derive(Debug, Clone)]
-    // Released: its public shape is fixed.
     pub struct PageWorker {
         thread: Arc<Mutex<WorkerThread>>,
     }
@@ -165,7 +164,6 @@ mod sim {
 
     /// The simulator's worker, which runs jobs inline in virtual time. Clones share it.
     #[derive(Debug, Clone)]
-    // Released: its public shape is fixed.
     pub struct PageWorker {
         turn: Arc<Semaphore>,
         waiting: Arc<Semaphore>,

@@ -16,7 +16,6 @@ use crate::storage::pages::{PageChange, PageWriter, STEP_PAGES_MAX, StepSum, che
 
 /// The progress of a checkpoint.
 #[derive(Debug, Clone, Copy)]
-// Released: its public shape is fixed.
 pub struct CheckpointProgress {
     /// The target database.
     pub turn: Turn,
@@ -60,7 +59,6 @@ fn signed(count: u64) -> i64 {
 
 /// A checkpoint that is being written. Dropping it leaves its database damaged.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct CheckpointWriter {
     open: OpenDatabase,
     pages: i64,

@@ -28,7 +28,6 @@ use crate::storage::disk::Disk;
 
 /// A node's write-ahead log with its running driver. After a drop, the driver finishes its queue in
 /// the background. Use [`NodeLog::close`] if the log will be reopened.
-// Released: its public shape is fixed.
 pub struct NodeLog {
     shared: Arc<LogShared>,
     end: oneshot::Receiver<io::Result<()>>,
@@ -116,7 +115,6 @@ impl Drop for NodeLog {
 
 /// One shard's log. Clones share their state.
 #[derive(Clone)]
-// Released: its public shape is fixed.
 pub struct ShardLog {
     shard: ShardId,
     shared: Arc<LogShared>,
@@ -137,7 +135,7 @@ impl ShardLog {
     }
 
     /// Returns the number of frames that all shards have written since the log was created.
-    pub fn frames_of_node(&self) -> u64 {
+    pub(crate) fn frames_of_node(&self) -> u64 {
         self.shared.stats.lock().frames
     }
 

@@ -8,7 +8,6 @@ use crate::runtime::{self, Instant};
 
 /// A snapshot of the log's condition and statistics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct LogHealth {
     /// The age of the oldest request that awaits its sync, if any.
     pub oldest_unsynced: Option<Duration>,

@@ -21,7 +21,6 @@ use crate::storage::disk::DiskFile;
 /// Invariant: the live indexes are `live_from .. first + slots.len()`. After recovery, `live_from
 /// == first`. During recovery, entries below `first` may be in removed segments.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct ShardIndex {
     vote: Option<Bytes>,
     purged: Option<LogPosition>,

@@ -79,7 +79,6 @@ use holdfast_ledger::{LeaderId, LogIndex};
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-// Released: its public shape is fixed.
 pub struct LogPosition {
     /// The leadership that wrote the entry.
     pub leader: LeaderId,
@@ -89,7 +88,6 @@ pub struct LogPosition {
 
 /// One entry of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct LogEntry {
     /// The entry's position.
     pub position: LogPosition,
@@ -99,7 +97,6 @@ pub struct LogEntry {
 
 /// The vote and the bounds of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-// Released: its public shape is fixed.
 pub struct ShardLogState {
     /// The last vote saved.
     pub vote: Option<Bytes>,
@@ -114,7 +111,6 @@ pub const VOTE_BYTES_MAX: usize = 512;
 
 /// The log's limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub struct LogOptions {
     /// The size of a new segment, in bytes: a multiple of 512.
     pub segment_bytes: u64,
@@ -162,7 +158,6 @@ impl LogOptions {
 
 /// A failure to create or open a log. Only [`LogError::Io`] can be transient.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum LogError {
     /// The log is missing. The node must rejoin with a new id.
     #[error("the log is lost: {what}")]

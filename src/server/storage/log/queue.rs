@@ -13,7 +13,6 @@ use super::LogRecord;
 use crate::runtime::{self, Instant};
 
 /// Called once with the result of a record's sync. Runs on the log's thread and must not block.
-// Released: its public shape is fixed.
 pub type SyncCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 pub(super) struct LogRequest {

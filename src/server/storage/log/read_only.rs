@@ -18,7 +18,6 @@ use crate::storage::disk::{Disk, DiskFile};
 
 /// The scanned log of a stopped node.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct ReadOnlyLog {
     scanned: ScannedLog,
     files: SegmentFiles,
@@ -42,7 +41,7 @@ impl ReadOnlyLog {
     /// # Errors
     ///
     /// As [`ReadOnlyLog::open`], except for missing or corrupt frames after the first.
-    pub fn open_to_the_damage(
+    pub(crate) fn open_to_the_damage(
         disk: &dyn Disk,
         dir: &Path,
         uuid: [u8; 16],
@@ -59,7 +58,7 @@ impl ReadOnlyLog {
     }
 
     /// Returns the uuid in the oldest readable segment of `dir`, if any.
-    pub fn uuid_in(disk: &dyn Disk, dir: &Path) -> Option<[u8; 16]> {
+    pub(crate) fn uuid_in(disk: &dyn Disk, dir: &Path) -> Option<[u8; 16]> {
         let names = disk.list(dir).ok()?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
@@ -93,7 +92,7 @@ impl ReadOnlyLog {
 
     /// Returns the number of nonzero bytes after the last intact frame. Such a torn tail was never
     /// acknowledged, and the next start erases it.
-    pub fn torn_bytes(&self) -> u64 {
+    pub(crate) fn torn_bytes(&self) -> u64 {
         self.torn_bytes
     }
 

@@ -30,7 +30,6 @@ use crate::storage::disk::Disk;
 
 /// A change to one shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum LogRecord {
     /// Entries, in order, without a gap.
     Entries(Vec<LogEntry>),
@@ -61,7 +60,6 @@ pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
 
 /// A node's log, open for appending. It has one owner and uses no threads or clocks.
 #[derive(Debug)]
-// Released: its public shape is fixed.
 pub struct Log {
     uuid: [u8; 16],
     pub(super) spares: Arc<Spares>,
@@ -215,7 +213,7 @@ impl Log {
     /// # Errors
     ///
     /// Any disk error. The log stays usable, so the call can be retried after a full disk.
-    pub fn prepare_for(&self, record: &LogRecord) -> io::Result<()> {
+    pub(crate) fn prepare_for(&self, record: &LogRecord) -> io::Result<()> {
         self.spares.ensure(self.segments_needed(record)?)
     }
 

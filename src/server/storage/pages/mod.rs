@@ -40,15 +40,12 @@ pub const HEADER_BYTES_MAX: usize = 1 << 20;
 pub(crate) const NOT_CLOSED: &str = "it was not closed";
 
 /// A page to put, or (`None`) to delete.
-// Released: its public shape is fixed.
 pub type PageChange = (PageKey, Option<Vec<u8>>);
 /// A page as it is stored.
-// Released: its public shape is fixed.
 pub type StoredPage = (PageKey, Vec<u8>);
 
 /// A failed operation on a page database.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum PageError {
     /// The disk or its file system failed, or is full ([`io::ErrorKind::StorageFull`]).
     #[error("page database: {0}")]
@@ -63,7 +60,6 @@ pub enum PageError {
 
 /// The state of a database that is not open.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum AtRest {
     /// The database does not exist.
     Empty,
@@ -78,7 +74,6 @@ pub enum AtRest {
 
 /// The net effect of one write step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-// Released: its public shape is fixed.
 pub struct StepSum {
     /// The change in the number of pages.
     pub pages: i64,
@@ -87,7 +82,6 @@ pub struct StepSum {
 }
 
 /// Storage for the two page databases of one shard.
-// Released: its public shape is fixed.
 pub trait PageStore: Debug + Send + Sync + 'static {
     /// Removes the leftovers of a crash: private copies and partly removed databases.
     ///
@@ -149,7 +143,6 @@ pub trait PageStore: Debug + Send + Sync + 'static {
 }
 
 /// A database that is being written. Dropping it leaves the database damaged or empty.
-// Released: its public shape is fixed.
 pub trait PageWriter: Debug + Send {
     /// Writes at most [`STEP_PAGES_MAX`] changes, in order.
     ///
@@ -167,7 +160,6 @@ pub trait PageWriter: Debug + Send {
 }
 
 /// A verified copy of a closed database.
-// Released: its public shape is fixed.
 pub trait PageReader: Debug + Send {
     /// Returns the pages that follow `after`, in key order, up to `bytes_max` bytes of keys and
     /// values. Returns at least one page unless none is left.

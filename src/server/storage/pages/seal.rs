@@ -29,7 +29,6 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The manifest of a closed database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Seal {
     /// The header of the checkpoint, as its owner encoded it.
     pub header: Vec<u8>,
@@ -101,7 +100,7 @@ impl Seal {
     /// # Errors
     ///
     /// [`PageError::Damaged`] naming the first file that differs, [`PageError::Io`].
-    pub fn compare_lengths(&self, dir: &Path) -> Result<(), PageError> {
+    pub(crate) fn compare_lengths(&self, dir: &Path) -> Result<(), PageError> {
         let found = list(dir)?;
         for (name, bytes) in &found {
             match self.files.iter().find(|file| file.name == *name) {

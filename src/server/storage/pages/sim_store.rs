@@ -25,7 +25,6 @@ type Pages = BTreeMap<PageKey, Vec<u8>>;
 /// The two page databases of one shard, in memory. Clones share them, so a clone held outside the
 /// node survives its crash.
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct SimPages {
     state: Arc<Mutex<SimPagesState>>,
 }
@@ -50,7 +49,6 @@ enum SimDatabase {
 
 /// Damage to inject into a closed database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum SimDamage {
     /// The database is deleted.
     Deleted,
@@ -129,7 +127,6 @@ impl SimPages {
 
 /// A database state saved by [`SimPages::keep`].
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct SimKept(SimDatabase);
 
 impl SimPagesState {

@@ -56,7 +56,6 @@ const COPY_ROOM_BYTES_MIN: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The two page databases of one shard in a directory.
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct SledPages {
     dir: PathBuf,
     /// The directory for private copies: `dir`, unless the store is read-only.
@@ -81,7 +80,7 @@ impl SledPages {
 
     /// Opens the store in `dir` for inspection. Private copies go to the existing directory
     /// `scratch`, so `look`, `verify` and `read` leave `dir` unchanged.
-    pub fn to_look_at(dir: impl Into<PathBuf>, scratch: impl Into<PathBuf>) -> SledPages {
+    pub(crate) fn to_look_at(dir: impl Into<PathBuf>, scratch: impl Into<PathBuf>) -> SledPages {
         SledPages { dir: dir.into(), scratch: scratch.into() }
     }
 

@@ -29,7 +29,6 @@ use sectors::{FileState, survive};
 
 /// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum DiskFault {
     /// A device error (EIO).
     Io,
@@ -48,7 +47,6 @@ impl DiskFault {
 
 /// A change that a power cut may lose. See [`SimDisk::after_power_cut`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Released: its public shape is fixed.
 pub enum UnsyncedChange {
     /// A creation, rename or removal.
     Name(PathBuf),
@@ -61,7 +59,6 @@ pub enum UnsyncedChange {
 /// A test's handle to a simulated disk. Clones share the disk, and the handle survives crashes.
 /// Give a node a [`SimDisk::mount`], which does not.
 #[derive(Clone, Default)]
-// Released: its public shape is fixed.
 pub struct SimDisk {
     shared: Arc<SimDiskShared>,
     /// The only epoch in which a mount works. `None` for the test's handle.
@@ -232,7 +229,6 @@ impl SimDisk {
 
     /// Replaces everything by a [`SimDisk::fork`], like a restored snapshot. Open handles become
     /// invalid.
-    #[doc(hidden)]
     pub fn put_back(&self, copy: &SimDisk) {
         let copied = copy.shared.state.lock().clone();
         let mut state = self.shared.state.lock();

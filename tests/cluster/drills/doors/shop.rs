@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::server::ledger::{HomeRule, Homes, ShardId};
+use holdfast_ledger::{HomeRule, Homes, ShardId};
 use serde_json::{Value, json};
 
 use super::door::{CHANGES, Door, REACQUIRES, SPARE, SPREAD_SPARE, Way, encoded, signed};

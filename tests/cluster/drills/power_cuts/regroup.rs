@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use holdfast::server::storage::read_only::RETIRED_FILE;
+use holdfast_server::storage::read_only::RETIRED_FILE;
 use serde_json::json;
 
 use super::trace::FileCall;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use holdfast_ledger as engine;
-use holdfast_ledger::compat::ledger::{Answer, Command, Found, Query, Refusal};
 use holdfast_ledger::format::codec;
+use holdfast_ledger::format::positional::{Answer, Command, Found, Query, Refusal};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

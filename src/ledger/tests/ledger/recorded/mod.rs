@@ -16,8 +16,9 @@ mod replay;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use holdfast_ledger::compat::ledger::{Answer, Command, Ledger, Refusal};
+use holdfast_ledger::Ledger;
 use holdfast_ledger::format::codec;
+use holdfast_ledger::format::positional::{Answer, Command, Refusal};
 
 use self::replay::{Outcome, RecordedEntry, SETTINGS};
 use crate::kit;

@@ -1,17 +1,16 @@
 //! Applies a recorded entry and observes its results.
 //!
-//! The recorder compiles this file against the release, so it may use only released paths. A change
-//! of what it observes needs new checksums from that release.
+//! A change of what it observes needs new checksums from the release `c3fe07b`.
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::compat::ledger::{
-    Answer, Command, Commands, Demand, Found, HoldState, ItemName, KeyScope, Ledger, LogIndex,
-    Place, PlaceRef, Precheck, Query, Settings, ShardId,
-};
 use holdfast_ledger::format::codec;
 use holdfast_ledger::format::payload::Payload;
+use holdfast_ledger::format::positional::{Answer, Command, Found, Freeze, HoldState, Query};
+use holdfast_ledger::{Demand, ItemName, KeyScope, Ledger, Settings, ShardId};
 use serde::{Deserialize, Serialize};
+
+use crate::positional;
 
 pub(super) const SETTINGS: Settings = Settings {
     shards: 3,
@@ -43,7 +42,7 @@ pub(super) struct Checksums {
 pub(super) struct Outcome {
     pub(super) commands: Vec<Command>,
     /// Each command's precheck before the entry.
-    pub(super) prechecks: Vec<Precheck>,
+    pub(super) prechecks: Vec<Result<Demand, Box<Answer>>>,
     pub(super) answers: Vec<Answer>,
     /// Queries after the entry.
     pub(super) reads: Vec<(Query, Found)>,
@@ -55,25 +54,16 @@ pub(super) fn empty_ledgers() -> Vec<Ledger> {
 }
 
 pub(super) fn apply(ledger: &mut Ledger, payload: &Payload) -> Outcome {
-    let batch = payload.batch().expect("a batch");
-    let command = |at| match batch.placing(at) {
-        Some(place) => Command::Place(owned(place)),
-        None => batch.other(at).expect("a command").clone(),
-    };
-    let commands: Vec<Command> = (0..batch.count()).map(command).collect();
-    let prechecks = commands.iter().map(|command| ledger.foresee(command)).collect();
-    let answers = ledger.apply(LogIndex(ledger.applied().0 + 1), &batch);
+    let batch = payload.decode().expect("an entry").whole();
+    let commands = batch.commands.exactly().expect("commands of versions 1 to 5");
+    let prechecks = commands.iter().map(|command| positional::precheck(ledger, command)).collect();
+    let answers = positional::apply(ledger, payload);
     let read = |query| {
-        let found = ledger.query(&query);
+        let found = positional::query(ledger, &query);
         (query, found)
     };
     let reads = queries(&commands, &answers).into_iter().map(read).collect();
     Outcome { commands, prechecks, answers, reads, digest: ledger.digest() }
-}
-
-/// Both forms of a placement have the same encoding.
-fn owned(place: PlaceRef<'_>) -> Place {
-    codec::decode(&codec::encode(&place).expect("within the limit")).expect("a placement")
 }
 
 /// Returns queries of the shard, and of the keys, holds and items that an entry names.
@@ -86,7 +76,9 @@ fn queries(commands: &[Command], answers: &[Answer]) -> Vec<Query> {
             names.insert(name.clone());
             queries.push(Query::Receipt(KeyScope { name, region, buyer, key }));
         }
-        if let Answer::Hold { hold, .. } = answer.clone().shown_to(command) {
+        let shown =
+            holdfast_ledger::Answer::from(answer.clone()).expanded_for(&command.clone().into());
+        if let Answer::Hold { hold, .. } = shown.roughly() {
             queries.push(Query::Hold { id: hold.id, tenant: hold.name.tenant.clone() });
             names.insert(hold.name);
         } else if let Answer::Item { item, .. } = answer {
@@ -127,9 +119,10 @@ impl Outcome {
     pub(super) fn checksums(&self) -> Checksums {
         let prechecks = self.commands.iter().zip(&self.prechecks).map(|(command, precheck)| {
             let (answer, Demand { bucket, quantity, free, buyer }) = match precheck {
-                Precheck::Answer(answer) => (Some(answer), Demand::default()),
-                Precheck::Admit(demand) => (None, *demand),
+                Err(answer) => (Some(answer), Demand::default()),
+                Ok(demand) => (None, *demand),
             };
+            let command = holdfast_ledger::Command::from(command.clone());
             (command.since(), command.is_keyed(), answer, bucket, quantity, free, buyer)
         });
         Checksums {

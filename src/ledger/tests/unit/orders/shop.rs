@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::events::{EntryEvents, EventData, EventFilter, EventKinds};
-use crate::format::frozen::tests::assert_plain_forms_keep;
+use crate::format::positional::tests::assert_plain_forms_keep;
 use crate::holds::item::lookup::first_bucket;
 use crate::shop::cart::{BundlePart, WholeLine};
 use crate::shop::seats::UnitChoice;

@@ -1,7 +1,7 @@
 //! The rules of sections and rows on request.
 
 use super::*;
-use crate::format::frozen::tests::assert_both_forms_keep;
+use crate::format::positional::tests::assert_both_forms_keep;
 
 fn marked(record: SectionRecord, section: bool, rows: &[u8]) -> SectionRecord {
     SectionRecord { on_request: OnRequest { section, rows: rows.to_vec() }, ..record }

@@ -42,7 +42,7 @@ mod warehouse;
 
 use self::history::{Goods, Market};
 use super::*;
-use crate::format::frozen::tests::{assert_both_forms_keep, assert_old_forms};
+use crate::format::positional::tests::{assert_both_forms_keep, assert_old_forms};
 
 const SHARDS: u16 = 3;
 /// The histories of one run, unless `LAWS_CASES` is set.

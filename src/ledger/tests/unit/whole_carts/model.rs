@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::events::{EntryEvents, EventData, EventFilter, EventKind, EventKinds};
-use crate::format::frozen::tests::assert_both_forms_keep;
+use crate::format::positional::tests::assert_both_forms_keep;
 use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::shop::seats::{UnitChoice, UnitIds};
 

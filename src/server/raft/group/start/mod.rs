@@ -44,7 +44,6 @@ const HEARTBEAT_SPARED_MAX: Duration = Duration::from_millis(25);
 
 /// Options for [`start_group`].
 #[derive(Debug, Clone)]
-// Released: its public shape is fixed.
 pub struct StartOptions {
     /// This node.
     pub node: NodeId,
@@ -76,7 +75,6 @@ pub struct StartOptions {
 
 /// The reason a shard failed to start.
 #[derive(Debug, thiserror::Error)]
-// Released: its public shape is fixed.
 pub enum StartError {
     /// Local or fetched data could not be read or written.
     #[error("shard {shard}: {error}")]

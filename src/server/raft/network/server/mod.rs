@@ -54,7 +54,6 @@ fn with_request<T: DeserializeOwned>(body: &[u8], reply: ReplyTo, serve: impl Fn
 }
 
 /// Serves a peer's votes, heartbeats or appends.
-// Released: its public shape is fixed.
 pub struct RaftConversation {
     group: Group,
     appends: Option<mpsc::Sender<(AppendEntriesRequest<TypeConfig>, ReplyTo)>>,
@@ -182,7 +181,6 @@ impl Conversation for RaftConversation {
 type Message = (u16, Bytes, ReplyTo);
 
 /// Serves a peer that sends or fetches a checkpoint, one message at a time.
-// Released: its public shape is fixed.
 pub struct SnapshotConversation {
     group: Group,
     page_worker: PageWorker,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::format::frozen::tests::assert_both_forms_keep;
+use crate::format::positional::tests::assert_both_forms_keep;
 use crate::shop::cart::{CartOutcome, CartStep, LineRef};
 use crate::shop::history::{FiledHit, HistoryUse, RecordPlace, RowStatus, Volume};
 

@@ -270,7 +270,11 @@ impl NodeApi for ModelCluster {
         }
     }
 
-    fn adopt(&self, _: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
+    fn adopt(
+        &self,
+        _: Adopt,
+        _: holdfast_ledger::HomeRule,
+    ) -> BoxFuture<'static, Result<Adopted, String>> {
         unreachable!("the cluster is founded")
     }
 

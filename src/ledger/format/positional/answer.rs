@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::envelope::{pack_reply, packed_reply, reply_carrier};
-use super::{CommandOf, Freeze, HoldView, ItemView, PlaceRef, Placement, Refusal, unfreeze};
-use crate::{self as engine, CopyState, Demand, ItemNumber, Placed};
+use super::{Freeze, HoldView, ItemView, Refusal, unfreeze};
+use crate::{self as engine, CopyState, ItemNumber, Placed};
 
 /// The answer to one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,24 +77,6 @@ pub enum Answer {
     },
 }
 
-impl Answer {
-    /// Expands [`Answer::Placed`] into [`Answer::Hold`]. Leaves other answers unchanged.
-    pub fn shown_to<P: Placement>(self, command: &CommandOf<P>) -> Answer {
-        match command.placing() {
-            Some(place) => self.shown(place),
-            None => self,
-        }
-    }
-
-    /// Expands [`Answer::Placed`] into [`Answer::Hold`]. Leaves other answers unchanged.
-    pub fn shown(self, place: PlaceRef<'_>) -> Answer {
-        if let Answer::Placed(placed) = self {
-            return Answer::Hold { hold: Box::new(placed.view(place)), replayed: false };
-        }
-        self
-    }
-}
-
 super::convert_enum! {
     Answer;
     same {
@@ -128,32 +110,6 @@ super::convert_enum! {
         _ => {
             *is_exact = false;
             Answer::Noted
-        }
-    }
-}
-
-/// The result of checking a command against applied state, before it is proposed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Precheck {
-    /// Applied state alone decides: a replay or a refusal. Nothing needs to be proposed.
-    Answer(Answer),
-    /// The command would succeed if no other command were in flight.
-    Admit(Demand),
-}
-
-impl From<Result<Demand, Box<Answer>>> for Precheck {
-    fn from(decided: Result<Demand, Box<Answer>>) -> Precheck {
-        decided.map_or_else(|answer| Precheck::Answer(*answer), Precheck::Admit)
-    }
-}
-
-impl Freeze for engine::Precheck {
-    type Old = Precheck;
-
-    fn freeze(self, is_exact: &mut bool) -> Precheck {
-        match self {
-            Self::Answer(answer) => Precheck::Answer(answer.freeze(is_exact)),
-            Self::Admit(demand) => Precheck::Admit(demand),
         }
     }
 }

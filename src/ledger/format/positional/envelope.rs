@@ -23,7 +23,7 @@ use crate::collect::CollectTree;
 use crate::format::page::value;
 use crate::{
     self as engine, BucketRef, Command, Destination, HoldRules, ItemName, Refusal, RegionOrdinal,
-    SchemaVersion, Scope, ScopeRef,
+    SchemaVersion,
 };
 
 /// Not a valid region name in any version.
@@ -34,8 +34,7 @@ const PAYLOAD: &str = "payload";
 const UNSPECIFIED: u16 = 0;
 const SHARD: u16 = 1;
 const HOME: u16 = 2;
-/// With `region`, `buyer` and `key` in the metadata. No command of version 5 uses it.
-const OWNER: u16 = 3;
+// 3 was reserved, and no command has it.
 const BUCKET: u16 = 4;
 
 // The kinds of the commands that the engine has in another form.
@@ -114,14 +113,6 @@ pub(super) fn since(carrier: &OpenBucket) -> SchemaVersion {
     SchemaVersion(u16::try_from(carrier.revision).unwrap_or(u16::MAX))
 }
 
-/// Returns the scope of an envelope that names a key.
-pub(super) fn scope(carrier: &OpenBucket) -> Option<Scope<'_>> {
-    let text = |field| carrier.definition.metadata.get(field).map(String::as_str);
-    let key = text("key").filter(|_| is_in(carrier) && carrier.place.1 == OWNER)?;
-    let name = carrier.name.borrowed();
-    Some(Scope::Placing(ScopeRef { name, region: text("region"), buyer: text("buyer"), key }))
-}
-
 fn envelope(kind: u16, destination: Destination<'_>, payload: Option<String>) -> OpenBucket {
     let no_bucket = BucketRef::default();
     let no_name = ItemName::default();
@@ -172,7 +163,6 @@ pub struct ReplyDecoder(fn(&str) -> Option<engine::Answer>);
 
 impl ReplyDecoder {
     /// Replaces an [`engine::Answer::Undecoded`] by its meaning.
-    #[doc(hidden)]
     pub fn decode(self, answer: &mut engine::Answer) {
         if let engine::Answer::Undecoded(packed) = answer
             && let Some(decoded) = self.0(packed)
@@ -184,7 +174,6 @@ impl ReplyDecoder {
 
 impl Command {
     /// Returns the decoder for an answer to this command that arrives in its old form.
-    #[doc(hidden)]
     pub fn reply_decoder(&self) -> Option<ReplyDecoder> {
         use engine::Answer::{Access, Draw, Section, Webhook};
         Some(ReplyDecoder(match self {

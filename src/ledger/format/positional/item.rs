@@ -45,24 +45,13 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Returns the definition with the rule that every placement must name its buyer.
-    ///
-    /// Needs schema version 4. The rule shares the field `limit_per_buyer`: set the limit first,
-    /// and read it back with [`Definition::buyer_limit`].
-    #[must_use]
-    pub fn requiring_buyer(self) -> Definition {
-        let field = required(self.buyer_limit());
-        let flagged = self.has_settings().then(|| SETTINGS_FLAG | field.unwrap_or(0));
-        Definition { limit_per_buyer: flagged.or(field), ..self }
-    }
-
     /// Returns whether a placement without a buyer is refused.
-    pub fn buyer_required(&self) -> bool {
+    pub(crate) fn buyer_required(&self) -> bool {
         self.limit_field().and_then(unmarked).is_some()
     }
 
     /// Returns how many units a buyer may have held and sold within a region, if that is limited.
-    pub fn buyer_limit(&self) -> Option<u64> {
+    pub(crate) fn buyer_limit(&self) -> Option<u64> {
         match self.limit_field().and_then(unmarked) {
             Some(limit) => (limit > 0).then_some(limit),
             None => self.limit_field(),
@@ -172,7 +161,6 @@ impl Freeze for engine::Definition {
 
 impl engine::Definition {
     /// Returns the key of `metadata` that cannot be stored beside the settings, if there is one.
-    #[doc(hidden)]
     pub fn unstorable_key(&self) -> Option<&'static str> {
         let is_taken = !self.settings.is_empty() && self.metadata.contains_key(SETTINGS_KEY);
         is_taken.then_some(SETTINGS_KEY)
@@ -308,31 +296,6 @@ pub struct ItemView {
     pub lowering: Option<LowerBegin>,
     /// Whether a deletion is in progress. `mode` is `Paused` meanwhile.
     pub deleting: bool,
-}
-
-impl ItemView {
-    /// Returns the bucket that owns the buyer, or the key if there is no buyer. Uses the default
-    /// region if `region` is `None`. Returns `None` for an unknown region.
-    pub fn owner(
-        &self,
-        region: Option<&str>,
-        buyer: Option<&str>,
-        key: &str,
-    ) -> Option<BucketPlacement> {
-        let layout = (self.number, &*self.region_list, &*self.buckets);
-        engine::holds::item::view::owner_in(layout, region, buyer.unwrap_or(key))
-    }
-
-    /// Returns the seed with which a region's buyers are hashed: a buyer (or key) belongs to the
-    /// region's bucket at XXH3-64 of its bytes, modulo the number of its buckets.
-    pub fn buyers_seed(&self, region: RegionOrdinal) -> u64 {
-        engine::holds::key::hashes::seed_of(self.number, region)
-    }
-
-    /// Returns the shards whose copies have not acknowledged [`ItemView::config`].
-    pub fn behind(&self) -> impl Iterator<Item = ShardId> {
-        self.copies.iter().filter(|copy| copy.revision < self.config).map(|copy| copy.shard)
-    }
 }
 
 /// Converts structs that differ only in one field, which contains a definition. Where the engine's

@@ -161,7 +161,7 @@ pub mod old_form {
     pub fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Box<engine::ItemView>>, D::Error> {
-        let item = Option::<crate::format::frozen::ItemView>::deserialize(deserializer)?;
+        let item = Option::<crate::format::positional::ItemView>::deserialize(deserializer)?;
         Ok(item.map(|item| Box::new(item.into())))
     }
 }

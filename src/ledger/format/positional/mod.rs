@@ -1,7 +1,8 @@
-//! The formats of schema versions 1 to 5, which are also the types that the library has released.
+//! The formats that are encoded by position. Every schema version writes a value in them if it
+//! fits, and peers exchange them.
 //!
-//! These types are encoded by position and published, so they never change. Versions 4 and 5 put
-//! new meanings into values that earlier versions refuse. Such a value is a *carrier*:
+//! These types date from versions 1 to 5, and never change. Versions 4 and 5 put new meanings into
+//! values that earlier versions refuse. Such a value is a *carrier*:
 //!
 //! | meaning | carrier | file |
 //! |---|---|---|
@@ -13,8 +14,8 @@
 //! | twelve refusals | `Invalid`; `StockCommitted` | `refusal.rs` |
 //! | the filter for waiting holds | `buyer` | `query.rs` |
 //!
-//! Only this module knows the carriers, and none is ever added or extended. Only the codecs and
-//! `compat` import it. `From` converts an old value into the engine's, and loses nothing.
+//! Only this module knows the carriers, and none is ever added or extended. Only the codecs
+//! import it. `From` converts an old value into the engine's, and loses nothing.
 //! [`Freeze`] converts back, and reports whether the old form lacks anything. A value without an
 //! exact old form is written in the tagged form of `codec.rs`.
 //!
@@ -49,9 +50,9 @@ mod stock;
 pub(crate) mod tests;
 
 pub use self::adjust::Adjust;
-pub use self::answer::{Answer, Precheck};
+pub use self::answer::Answer;
 pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
-pub use self::batch::{Batch, BatchOf, BatchRef, Commands};
+pub use self::batch::{Batch, BatchOf};
 pub(crate) use self::codec::OldOrTagged;
 pub use self::codec::old_form;
 pub use self::command::{Command, CommandOf};

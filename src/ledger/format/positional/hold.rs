@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::packing::{pack, unpack};
 use super::{Freeze, LAST};
 use crate::shop::cart::{CartPart, LinePart};
-use crate::{self as engine, HoldId, HoldWait, ItemName, Placed, UnixMs};
+use crate::{self as engine, HoldId, HoldWait, ItemName, UnixMs};
 
 const LENGTH_DIGITS: usize = 3;
 /// The longest reference or note of versions 1 to 5, in bytes.
@@ -39,13 +39,6 @@ pub enum HoldState {
     Expired,
     /// All sold units came back.
     Returned,
-}
-
-impl HoldState {
-    /// Returns the name used in the API and in metrics.
-    pub fn word(self) -> &'static str {
-        engine::HoldState::from(self).word()
-    }
 }
 
 super::convert_enum! {
@@ -96,19 +89,13 @@ pub struct HoldView {
 impl HoldView {
     /// Returns the `reference` of the confirm that sold the hold, or the `reason` of the release
     /// that ended it. Stored from schema version 4 on.
-    pub fn note(&self) -> Option<&str> {
+    pub(crate) fn note(&self) -> Option<&str> {
         self.texts()?.get(NOTE_OFFSET..)
     }
 
     /// Returns the `reference` of the placement.
-    pub fn placement_reference(&self) -> Option<&str> {
+    pub(crate) fn placement_reference(&self) -> Option<&str> {
         text_before(self.texts()?, NOTE_OFFSET)
-    }
-
-    /// Returns whether the hold waits for units. [`HoldState`] has no variant for that, so `state`
-    /// is `Held`.
-    pub fn is_waiting(&self) -> bool {
-        self.state == HoldState::Held && self.facts().is_some_and(|facts| facts.lacks_offer())
     }
 
     fn texts(&self) -> Option<&str> {
@@ -213,13 +200,6 @@ impl Freeze for engine::HoldView {
             revision: self.revision,
             reference: joined(self.reference, self.note.as_deref(), facts.as_ref()),
         }
-    }
-}
-
-impl Placed {
-    /// Builds the full view of the hold from the placement that created it.
-    pub fn view(&self, place: super::PlaceRef<'_>) -> HoldView {
-        place.read(|place| self.expand(place)).roughly()
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Freeze, LAST};
 use crate::format::page::value;
 use crate::shop::cart::CartRole;
 use crate::shop::seats::UnitChoice;
-use crate::{self as engine, ItemName, NameRef, PlaceOptions, Scope, ScopeRef};
+use crate::{self as engine, ItemName, NameRef, PlaceOptions, ScopeRef};
 
 /// Precedes the caller's own reference. Packed values have no character above U+00FF.
 const SEPARATOR: char = '\u{100}';
@@ -81,13 +81,8 @@ impl Placement for PlaceRef<'_> {
 }
 
 impl<'a> PlaceRef<'a> {
-    /// Returns the identity by which duplicates of the placement are recognised.
-    pub fn scope(&self) -> Scope<'a> {
-        Scope::Placing(self.key_scope())
-    }
-
     /// Returns the key with its item, region and buyer.
-    pub fn key_scope(&self) -> ScopeRef<'a> {
+    pub(crate) fn key_scope(&self) -> ScopeRef<'a> {
         let PlaceRef { name, region, buyer, key, .. } = *self;
         ScopeRef { name, region, buyer, key }
     }

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::packing::{marked, unmarked};
 use super::{
-    Adjust, Configure, Confirm, Define, DefineSpread, Freeze, LAST, OpenBucket, Place, PlaceRef,
-    Placement, Return, envelope, unfreeze,
+    Adjust, Configure, Confirm, Define, DefineSpread, Freeze, LAST, OpenBucket, Place, Placement,
+    Return, envelope, unfreeze,
 };
 use crate::command::{DeleteAbort, DeleteBegin, DeleteCommit, Handler, LowerAbort, MoveStock};
 use crate::{
     self as engine, AcceptStock, CopyAnswered, Delete, DeleteAtRevision, EraseCopy, Extend,
     Irregular, ItemName, ItemNumber, LowerBegin, LowerCommit, LowerEnd, Refusal, Release, Retire,
-    SchemaVersion, Scope, SendStock, SetLayout, SetMode, SetRoster, SetSchema, SettleStock, Void,
+    SchemaVersion, SendStock, SetLayout, SetMode, SetRoster, SetSchema, SettleStock, Void,
 };
 
 /// A command that owns its strings.
@@ -89,7 +89,7 @@ macro_rules! variants {
     (shared: $($shared:ident)*; converted: $($converted:ident)*) => {
         impl<P> CommandOf<P> {
             /// Converts the placement, if the command is one.
-            pub fn map_place<Q>(self, form: impl FnOnce(P) -> Q) -> CommandOf<Q> {
+            pub(crate) fn map_place<Q>(self, form: impl FnOnce(P) -> Q) -> CommandOf<Q> {
                 match self {
                     CommandOf::Place(place) => CommandOf::Place(form(place)),
                     CommandOf::Advance => CommandOf::Advance,
@@ -105,33 +105,6 @@ macro_rules! variants {
                 }
             }
 
-            /// Copies the command with a borrowed placement.
-            fn copied(&self) -> CommandOf<&P> {
-                match self {
-                    CommandOf::Place(place) => CommandOf::Place(place),
-                    CommandOf::Advance => CommandOf::Advance,
-                    $(CommandOf::$shared(it) => CommandOf::$shared(it.clone()),)*
-                    $(CommandOf::$converted(it) => CommandOf::$converted(it.clone()),)*
-                }
-            }
-        }
-
-        impl<P: Placement> CommandOf<P> {
-            /// Returns the identity by which duplicates of the command are recognised.
-            pub fn scope(&self) -> Scope<'_> {
-                match self {
-                    CommandOf::Place(place) => place.asked().scope(),
-                    CommandOf::Define(define) => Scope::Item(define.name.borrowed()),
-                    CommandOf::OpenBucket(it) => envelope::scope(it).unwrap_or(Scope::State),
-                    CommandOf::Adjust(Adjust { name, key, .. }) => {
-                        Scope::Adjustment { name: name.borrowed(), key }
-                    }
-                    CommandOf::Confirm(Confirm { hold, key, .. })
-                    | CommandOf::Return(Return { hold, key, .. }) => Scope::Hold { hold, key },
-                    $(CommandOf::$shared(it) => $shared::scope(it),)*
-                    _ => Scope::State,
-                }
-            }
         }
 
         /// Converts a command, and ignores how a carrier is spelled.
@@ -197,7 +170,7 @@ variants! {
 impl<P> CommandOf<P> {
     /// Returns the first schema version that has this command. Propose the command only when the
     /// cluster writes that version: an older build cannot apply it.
-    pub fn since(&self) -> SchemaVersion {
+    pub(crate) fn since(&self) -> SchemaVersion {
         match self {
             CommandOf::Define(define) | CommandOf::DefineSpread(DefineSpread { define, .. }) => {
                 define.definition.since()
@@ -220,29 +193,6 @@ impl<P> CommandOf<P> {
             CommandOf::Configure(configure) => Some(&configure.definition),
             _ => None,
         }
-    }
-}
-
-impl<P: Placement> CommandOf<P> {
-    /// Returns whether the command is a placement.
-    pub fn is_place(&self) -> bool {
-        matches!(self, CommandOf::Place(_))
-    }
-
-    /// Returns the placement, if the command is one.
-    pub fn placing(&self) -> Option<PlaceRef<'_>> {
-        if let CommandOf::Place(place) = self { Some(place.asked()) } else { None }
-    }
-
-    /// Returns whether the command has an idempotency key, so a retry is answered from its receipt.
-    /// The retry of any other command may be refused because the first attempt succeeded.
-    pub fn is_keyed(&self) -> bool {
-        self.scope().is_keyed()
-    }
-
-    /// Returns the engine's form of the command.
-    pub(crate) fn unfrozen(&self) -> engine::Command {
-        self.copied().map_place(|place| place.asked().owned()).into()
     }
 }
 
@@ -272,7 +222,7 @@ impl Delete {
     /// Returns the argument of a `DeleteBegin` that applies only if the item has this revision.
     ///
     /// Needs schema version 4. An item of one bucket is deleted in the same entry.
-    pub fn at_revision(name: ItemName, revision: u64) -> Delete {
+    pub(crate) fn at_revision(name: ItemName, revision: u64) -> Delete {
         Delete { name, item: ItemNumber(marked(revision)) }
     }
 }

@@ -1,3 +1,0 @@
-//! A node's feed of events.
-
-pub use crate::feed::EventFeed;
