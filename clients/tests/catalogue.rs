@@ -2,7 +2,7 @@
 
 use holdfast::client::{
     AdjustOptions, Adjusted, CallError, Client, EventQuery, HoldFilter, HoldState, ItemDefinition,
-    ListedHold, Section, StockChange, StockReport, StockRow,
+    Section, StockChange, StockReport, StockRow,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,7 +13,6 @@ use super::{Call, Options, failed};
 pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
     let (name, options, until) = (call.name(), &call.options, client.deadline());
     Some(match call.call.as_str() {
-        "get_hold" => typed(client.get_hold(name).await),
         "get_item" => typed(client.get_item(name).await),
         "put_item" => {
             let definition = ItemDefinition::deserialize(&call.value).expect("a definition");
@@ -43,16 +42,11 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
             };
             typed(rows.collect().await)
         }
-        "list_holds" => typed(client.list_holds(name, &filter(options)).collect().await),
         "list_adjustments" => {
             let stream = client.list_adjustments(name).into_stream();
             typed(futures_util::TryStreamExt::try_collect::<Vec<_>>(stream).await)
         }
         "adjust_many" => adjust_many(client, call).await,
-        "list_unshipped" => {
-            let buyer = Some(options.buyer.as_str()).filter(|buyer| !buyer.is_empty());
-            typed(client.list_unshipped(options.item.as_deref(), buyer).collect().await)
-        }
         "list_movements" => typed(client.list_movements(name).collect().await),
         "movements" => typed(client.movements(name, None).await),
         "events" => typed(events(client, options).await),
@@ -131,7 +125,6 @@ async fn events(client: &Client, options: &Options) -> Result<Value, CallError> 
         && let Some(event) = reader.next().await?
     {
         let (mut shown, hold) = (json!(event), event.reservation());
-        assert_eq!(event.hold.as_ref().map(ListedHold::id), hold.as_ref().map(|it| &*it.id));
         shown["hold"] = json!(hold);
         events.push(shown);
     }

@@ -1,6 +1,5 @@
 //! Makes the calls of a job (JSON on stdin) at once with the Rust client; prints the results.
 //!
-//! With the argument `older`, it uses the calls that precede `Purchase` and `Reservation`.
 //! `driver.py` describes waves and the conductor.
 
 mod catalogue;
@@ -11,9 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast::client::{
-    CallError, Changed, Client, ClientConfig, Credentials, Hold, HoldDetails, HoldOrder, HoldState,
-    Joining, ListedHold, NewHold, Placing, Problem, ReturnOrder, Selection, SoldUnits, Step,
-    StockReport, StockRow,
+    CallError, Client, ClientConfig, Credentials, Problem, ReturnOrder, SoldUnits, StockReport,
+    StockRow,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -100,12 +98,6 @@ struct Options {
     fails: String,
 }
 
-#[derive(Deserialize)]
-struct Line {
-    item: String,
-    quantity: Option<u64>,
-}
-
 impl Options {
     fn sold_units(&self) -> Option<SoldUnits> {
         let given = Option::<Options>::deserialize(&self.returns).expect("sold units")?;
@@ -130,28 +122,6 @@ impl Options {
         }
         order.units.clone_from(&self.units);
         order
-    }
-
-    /// Returns the order, if the call has a quantity, is about seats or gives units back.
-    fn order(&self) -> Option<HoldOrder> {
-        let returns = self.sold_units();
-        let quantity = self.quantity.or(returns.as_ref().and_then(|sold| sold.quantity));
-        let any = Selection::any(quantity.unwrap_or(1));
-        let mut selection = match &self.units {
-            Some(units) => Selection::named(units),
-            None if quantity.is_some() && self.category.is_none() => any,
-            None if self.replaces.is_some() || returns.is_some() => any,
-            None => any.in_category(self.category.as_ref()?),
-        };
-        selection.adjacent = self.adjacent;
-        let order = HoldOrder::new(selection, &self.buyer);
-        let order = self.replaces.iter().fold(order, HoldOrder::replacing);
-        let order = returns.into_iter().fold(order, HoldOrder::returning);
-        let order = if self.confirm { order.confirmed() } else { order };
-        let lines = Vec::<Line>::deserialize(&self.lines).unwrap_or_default();
-        Some(lines.iter().fold(order, |order, line| {
-            order.with_line(&line.item, Selection::any(line.quantity.unwrap_or(1)))
-        }))
     }
 }
 
@@ -191,18 +161,11 @@ async fn run_wave(client: &Client, conductor: Option<&Client>, wave: &[Call]) ->
     results
 }
 
-fn is_older() -> bool {
-    std::env::args().any(|argument| argument == "older")
-}
-
 async fn run(client: &Client, call: &Call) -> Value {
-    if !is_older()
-        && let Some(result) = Box::pin(purchases::run(client, call)).await
-    {
+    if let Some(result) = Box::pin(purchases::run(client, call)).await {
         return result;
     }
     match call.call.as_str() {
-        "place" | "place_or_wait" => place(client, call).await,
         "get" => match client.get(call.name()).await {
             Ok(answer) => answer.body,
             Err(error) => failed(error),
@@ -215,59 +178,12 @@ async fn run(client: &Client, call: &Call) -> Value {
             };
             rows.map_or_else(failed, |rows| json!(rows))
         }
-        "holds_of" => {
-            let state = Option::<HoldState>::deserialize(&call.options.state).expect("a state");
-            let holds = client.holds_of(call.name(), state).await;
-            holds.map_or_else(failed, |holds| holds.iter().map(listed).collect())
-        }
         "count" => count(client, call, StockReport::on_hand(call.units)).await,
         "set_allowance" => count(client, call, StockReport::allowance(call.units)).await,
-        "record_sale" => {
-            let (order, key) = (call.options.order().expect("a quantity"), &call.options.key);
-            changed(client.record_sale(call.name(), &order, key, client.deadline()).await)
-        }
-        "ship" if call.options.lines == true => changed(
-            client.ship_with_lines(call.name(), call.options.shipped, client.deadline()).await,
-        ),
-        "ship" => changed(client.ship(call.name(), call.options.shipped, client.deadline()).await),
-        "return" if call.options.restock.is_some() || call.options.lines.is_boolean() => {
-            return_units(client, call).await
-        }
-        "return" if call.options.after_shipment => return_units(client, call).await,
-        "extend" => change(client, call, Step::Extend { ttl_ms: None }).await,
-        "release" => change(client, call, Step::Release { reason: None }).await,
-        "return" => change(client, call, Step::Return { quantity: None }).await,
-        "confirm" => {
-            let reacquire = call.options.reacquire;
-            let step = Step::Confirm { quantity: None, reacquire, reference: None };
-            change(client, call, step).await
-        }
         other => Box::pin(catalogue::run(client, call)).await.unwrap_or_else(
             || json!({"outcome": "invalid", "detail": format!("unknown call `{other}`")}),
         ),
     }
-}
-
-fn members(hold: &Hold, details: &HoldDetails) -> Value {
-    let HoldDetails { units, lines, line_count, shipped, replaces, .. } = details;
-    let HoldDetails { returning, stayed_sold, came_back, replaced_by, lines_not_shipped, .. } =
-        details;
-    json!({"id": hold.id, "state": hold.state, "buyer": hold.buyer, "units": units,
-        "lines": lines, "line_count": line_count, "shipped": shipped, "replaces": replaces,
-        "returning": returning, "stayed_sold": stayed_sold, "came_back": came_back,
-        "replaced_by": replaced_by, "lines_not_shipped": lines_not_shipped})
-}
-
-fn listed(hold: &ListedHold) -> Value {
-    match hold {
-        ListedHold::Placed { hold, details } => members(hold, details),
-        ListedHold::Waiting(hold) => json!(hold),
-        other => json!(format!("{other:?}")),
-    }
-}
-
-fn succeeded(outcome: &str, hold: &Hold, details: &HoldDetails, replayed: bool) -> Value {
-    json!({"outcome": outcome, "replayed": replayed, "hold": members(hold, details)})
 }
 
 fn failed(error: CallError) -> Value {
@@ -294,59 +210,4 @@ async fn count(client: &Client, Call { target, options, .. }: &Call, report: Sto
         result["outcome"] = json!("counted");
         result
     })
-}
-
-async fn place(client: &Client, call: &Call) -> Value {
-    let (target, options) = (call.name(), &call.options);
-    let wanted = NewHold::new(1, &options.buyer);
-    let mut details = HoldDetails::default();
-    let placing = if let Some(wait) = options.wait_ms.map(Duration::from_millis) {
-        match client.place_or_wait(target, &wanted, wait, &options.key, client.deadline()).await {
-            Joining::Waiting { replayed, .. } => {
-                return json!({"outcome": "waiting", "replayed": replayed});
-            }
-            Joining::Other(placing) => placing,
-            other => return json!({"outcome": "invalid", "detail": format!("{other:?}")}),
-        }
-    } else if let Some(order) = options.order() {
-        let result = client.place_order(target, &order, &options.key, client.deadline()).await;
-        details = result.1;
-        result.0
-    } else if options.again {
-        client.place_again(target, &wanted, &options.key, client.deadline()).await
-    } else {
-        client.place(target, &wanted, &options.key, client.deadline()).await
-    };
-    match placing {
-        Placing::Placed { hold, replayed } => succeeded("held", &hold, &details, replayed),
-        Placing::Refused(problem) => refused(&problem),
-        Placing::GaveUp { .. } => json!({"outcome": "refused", "reason": "unavailable"}),
-        Placing::Unresolved { key, .. } => json!({"outcome": "unknown", "key": key}),
-        Placing::Invalid(detail) => json!({"outcome": "invalid", "detail": detail}),
-    }
-}
-
-async fn change(client: &Client, call: &Call, step: Step) -> Value {
-    let (hold, key, until) = (call.name(), &call.options.key, client.deadline());
-    let units = call.options.units.as_deref();
-    changed(if units.is_some() || call.call == "confirm" {
-        client.change_units(hold, &step, units, key, until).await
-    } else {
-        (client.change(hold, &step, key, until).await, HoldDetails::default())
-    })
-}
-
-async fn return_units(client: &Client, call: &Call) -> Value {
-    let order = call.options.returned();
-    changed(client.return_units(call.name(), &order, &call.options.key, client.deadline()).await)
-}
-
-fn changed((changed, details): (Changed, HoldDetails)) -> Value {
-    match changed {
-        Changed::Done { hold, replayed } => succeeded("done", &hold, &details, replayed),
-        Changed::Refused(problem) => refused(&problem),
-        Changed::Unavailable(_) => json!({"outcome": "refused", "reason": "unavailable"}),
-        Changed::Unresolved { key, .. } => json!({"outcome": "unknown", "key": key}),
-        Changed::Invalid(detail) => json!({"outcome": "invalid", "detail": detail}),
-    }
 }

@@ -1,12 +1,12 @@
-//! The driver's calls about holds and orders, with `Purchase` and `Reservation`.
+//! The driver's calls about holds and orders.
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use holdfast::client::{
-    CallError, Checkout, CheckoutCause, CheckoutOutcome, Client, ConfirmOptions, HoldFilter,
-    JointAdjustment, LineReturn, OrderChange, OrderRules, Payment, Purchase, PurchaseLine,
-    Reservation, ReservationState, Selection,
+    CallError, ChangeCall, Checkout, CheckoutCause, CheckoutOutcome, Client, ConfirmOptions,
+    HoldFilter, JointAdjustment, LineReturn, OrderChange, OrderRules, Payment, Purchase,
+    PurchaseLine, Reservation, ReservationState, Selection,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -55,6 +55,11 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
             Some(shipped) => done(client.ship_up_to(name, shipped, until).await),
             None => done(client.ship_all(name, until).await),
         },
+        // Only the command line ships a cart without its lines.
+        "ship" => {
+            let call = ChangeCall::of_shipment(options.shipped, false);
+            done(client.run_change(name, call, until).await.and_then(|it| it.into_reservation()))
+        }
         "get_hold" => typed(client.reservation(name).await),
         "list_holds" => list(filter(options).of_item(name)).await,
         "holds_of" => list(filter(options).of_buyer(name)).await,

@@ -1,38 +1,12 @@
-"""The calls that only the Rust client has, and its older calls."""
+"""The calls that only the Rust client has."""
 
 import re
 
 import pytest
-import test_after_sale
-import test_clients
-import test_seats
-import test_stock
 from test_catalogue import call, has, run
 from test_checkout import HOLD, ORDER, X, check, checkout, place
-from test_clients import CASES, DRIVERS, OPENAPI, ROOT, Shop
+from test_clients import OPENAPI, ROOT, Shop
 from test_seats import shop  # noqa: F401
-
-
-@pytest.fixture
-def older(monkeypatch):
-    monkeypatch.setitem(DRIVERS, "rust", [*DRIVERS["rust"], "older"])
-    return "rust"
-
-
-@pytest.mark.parametrize(
-    "case",
-    [it for it in CASES if not {"order", "timeout_ms"} & it.keys()],
-    ids=lambda case: case["name"],
-)
-def test_older_calls_pass_the_shared_case(nodes, older, case):
-    test_clients.test_case(nodes, older, case)
-
-
-def test_older_calls_sell_seats_and_carts(nodes, shop, older):  # noqa: F811
-    test_seats.test_named_seats_are_held_once_and_sold_and_returned_in_part(shop, older)
-    test_stock.test_buyers_holds_are_listed_over_all_items_and_pages(nodes, older)
-    test_after_sale.test_orders_ship_and_parcels_come_back(nodes, older)
-    test_after_sale.test_paid_sale_is_recorded_once_and_its_key_is_never_voided(nodes, older)
 
 
 def test_reservation_has_every_member_of_the_document():

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::scripted::{Scripted, Step, hold, json, problem};
 use holdfast::client::{
-    CallError, Changed, Client, ClientConfig, Joining, NewHold, OrderChange, Placing, Selection,
-    Step as Change, Voiding,
+    CallError, Client, ClientConfig, ConfirmOptions, OrderChange, Purchase, Reservation,
+    ReturnOrder, Selection,
 };
-use holdfast::server::runtime::now;
+use holdfast_server::runtime::now;
 use http::Method;
 
 fn config_of(nodes: &[String]) -> ClientConfig {
@@ -39,8 +39,12 @@ fn hasty_client(server: &Scripted, attempt_within: Duration) -> Client {
     Client::new(ClientConfig { attempt_within, ..config_of(&[server.url()]) }).expect("a right URL")
 }
 
-async fn place(client: &Client, within: Duration) -> Placing {
-    client.place("x", &NewHold::new(1, "ann"), "key-1", now() + within).await
+fn one_of(item: &str) -> Purchase {
+    Purchase::of(item, Selection::any(1), "ann")
+}
+
+async fn place(client: &Client, within: Duration) -> Result<Reservation, CallError> {
+    client.reserve(&one_of("x"), "key-1", now() + within).await
 }
 
 const SECONDS: Duration = Duration::from_secs(10);
@@ -55,8 +59,8 @@ async fn an_unknown_outcome_is_retried_with_the_same_key_and_body() {
         json(201, &hold("hld_1", "held")),
     ]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    let Placing::Placed { hold, replayed: false } = placing else { panic!("{placing:?}") };
-    assert_eq!(hold.id, "hld_1");
+    let hold = placing.expect("a hold");
+    assert_eq!((&*hold.id, hold.replayed), ("hld_1", false));
     let got = server.got();
     assert_eq!(got.len(), 3);
     for one in &got {
@@ -70,7 +74,7 @@ async fn an_unknown_outcome_is_retried_with_the_same_key_and_body() {
 async fn a_pause_is_retried_with_the_same_key_and_leaves_nothing_unknown() {
     let server = Scripted::start(vec![problem(503, "item-paused"), problem(409, "sold-out")]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    let Placing::Refused(problem) = placing else { panic!("{placing:?}") };
+    let Err(CallError::Refused(problem)) = placing else { panic!("{placing:?}") };
     assert_eq!(problem.slug, "sold-out");
     assert_eq!(server.got().len(), 2, "no void: a 503 says that nothing was taken");
 }
@@ -83,7 +87,7 @@ async fn a_refusal_after_an_unanswered_attempt_is_reported_only_after_a_void() {
         json(200, r#"{"state":"voided"}"#),
     ]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    let Placing::Refused(problem) = placing else { panic!("{placing:?}") };
+    let Err(CallError::Refused(problem)) = placing else { panic!("{placing:?}") };
     assert_eq!(problem.slug, "sold-out");
     let void = &server.got()[2];
     assert_eq!(void.line, "POST /v1/receipts/key-1/void");
@@ -98,8 +102,8 @@ async fn the_hold_that_a_void_finds_is_the_buyers() {
         json(200, &format!(r#"{{"state":"committed","hold":{}}}"#, hold("hld_2", "held"))),
     ]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    let Placing::Placed { hold, replayed: true } = placing else { panic!("{placing:?}") };
-    assert_eq!(hold.id, "hld_2");
+    let hold = placing.expect("a hold");
+    assert_eq!((&*hold.id, hold.replayed), ("hld_2", true));
 }
 
 #[tokio::test]
@@ -110,8 +114,9 @@ async fn a_void_that_finds_an_ended_hold_never_looks_like_a_live_one() {
         json(200, &format!(r#"{{"state":"committed","hold":{}}}"#, hold("hld_2", "expired"))),
     ]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    let Placing::GaveUp { last, .. } = placing else { panic!("{placing:?}") };
-    assert!(last.contains("hld_2"), "{last}");
+    let Err(CallError::Refused(problem)) = placing else { panic!("{placing:?}") };
+    assert_eq!(problem.slug, "hold-expired");
+    assert_eq!(problem.members["hold"]["id"], "hld_2");
 }
 
 #[tokio::test]
@@ -120,9 +125,7 @@ async fn a_refusal_that_cannot_be_voided_is_unresolved_and_names_its_key() {
     steps.extend((0..2_000).map(|_| problem(503, "item-paused")));
     let server = Scripted::start(steps);
     let placing = place(&tiring_client(&server), BRIEF).await;
-    let Placing::Unresolved { key, by_this_call: true, last } = placing else {
-        panic!("{placing:?}")
-    };
+    let Err(CallError::Unknown { key: Some(key), last }) = placing else { panic!("{placing:?}") };
     assert_eq!(key, "key-1");
     assert!(last.contains("sold-out") && last.contains("item-paused"), "{last}");
 }
@@ -132,8 +135,7 @@ async fn giving_up_after_silence_voids_first() {
     let server = Scripted::start(vec![Step::Silence, json(200, r#"{"state":"voided"}"#)]);
     // The attempt leaves only the second that is reserved for the void.
     let placing = place(&client_of(&[server.url()]), Duration::from_secs(4)).await;
-    let Placing::GaveUp { key, .. } = placing else { panic!("{placing:?}") };
-    assert_eq!(key, "key-1");
+    assert!(matches!(placing, Err(CallError::Unavailable(_))), "{placing:?}");
     let lines: Vec<_> = server.got().into_iter().map(|got| got.line).collect();
     assert_eq!(lines.last().map(String::as_str), Some("POST /v1/receipts/key-1/void"));
 }
@@ -143,7 +145,7 @@ async fn a_cluster_that_took_nothing_is_given_up_without_a_void() {
     let steps = (0..2_000).map(|_| problem(503, "item-paused")).collect();
     let server = Scripted::start(steps);
     let placing = place(&tiring_client(&server), BRIEF).await;
-    assert!(matches!(placing, Placing::GaveUp { .. }), "{placing:?}");
+    assert!(matches!(placing, Err(CallError::Unavailable(_))), "{placing:?}");
     let got = server.got();
     assert!(got.len() > 2, "it was tried again");
     assert!(got.iter().all(|one| !one.line.contains("/void")));
@@ -153,15 +155,14 @@ async fn a_cluster_that_took_nothing_is_given_up_without_a_void() {
 async fn a_used_key_is_void_before_the_client_reports_that_there_is_no_hold() {
     let again = async |steps: Vec<Step>| {
         let server = Scripted::start(steps);
-        let (client, new) = (tiring_client(&server), NewHold::new(1, "ann"));
-        client.place_again("x", &new, "key-1", now() + BRIEF).await
+        tiring_client(&server).reserve(&one_of("x").again(), "key-1", now() + BRIEF).await
     };
     let placing = again((0..2_000).map(|_| problem(503, "item-paused")).collect()).await;
-    let Placing::Unresolved { by_this_call: false, .. } = placing else {
+    let Err(CallError::Unknown { .. }) = placing else {
         panic!("the first copy of an earlier call may come: {placing:?}")
     };
-    let placing = again(vec![problem(409, "sold-out")]).await;
-    assert!(matches!(placing, Placing::Refused(_)), "{placing:?}");
+    let placing = again(vec![problem(409, "sold-out"), json(200, r#"{"state":"voided"}"#)]).await;
+    assert!(matches!(placing, Err(CallError::Refused(_))), "{placing:?}");
 }
 
 /// A removal is permanent, so the client must not retry until its deadline.
@@ -227,7 +228,7 @@ async fn a_proxys_503_says_nothing_about_what_lies_behind_it() {
         json(200, r#"{"state":"voided"}"#),
     ]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    assert!(matches!(placing, Placing::Refused(_)), "{placing:?}");
+    assert!(matches!(placing, Err(CallError::Refused(_))), "{placing:?}");
     assert_eq!(server.got().len(), 3, "it was voided");
 }
 
@@ -235,7 +236,7 @@ async fn a_proxys_503_says_nothing_about_what_lies_behind_it() {
 async fn a_voided_key_is_settled_whatever_was_unanswered() {
     let server = Scripted::start(vec![Step::Break, problem(409, "key-voided")]);
     let placing = place(&client_of(&[server.url()]), SECONDS).await;
-    let Placing::Refused(problem) = placing else { panic!("{placing:?}") };
+    let Err(CallError::Refused(problem)) = placing else { panic!("{placing:?}") };
     assert_eq!(problem.slug, "key-voided");
     assert_eq!(server.got().len(), 2);
 }
@@ -247,7 +248,7 @@ async fn a_node_that_refuses_connections_is_passed_over_and_nothing_is_unknown()
     drop(closed);
     let server = Scripted::start(vec![problem(409, "sold-out")]);
     let placing = place(&client_of(&[dead, server.url()]), SECONDS).await;
-    assert!(matches!(placing, Placing::Refused(_)), "{placing:?}");
+    assert!(matches!(placing, Err(CallError::Refused(_))), "{placing:?}");
     assert_eq!(server.got().len(), 1, "no void: the dead node got nothing");
 }
 
@@ -270,7 +271,7 @@ async fn a_redirect_is_followed_and_the_leader_is_remembered() {
     let client = client_of(&[follower.url()]);
     for _ in 0..2 {
         let placing = place(&client, SECONDS).await;
-        assert!(matches!(placing, Placing::Placed { .. }), "{placing:?}");
+        assert!(placing.is_ok(), "{placing:?}");
     }
     assert_eq!(follower.got().len(), 1, "the second request went straight to the leader");
     assert_eq!(leader.got().len(), 2);
@@ -284,7 +285,7 @@ async fn a_leader_header_is_a_hint_for_the_item() {
     let client = client_of(&[follower.url()]);
     for _ in 0..2 {
         let placing = place(&client, SECONDS).await;
-        assert!(matches!(placing, Placing::Placed { .. }), "{placing:?}");
+        assert!(placing.is_ok(), "{placing:?}");
     }
     assert_eq!((follower.got().len(), leader.got().len()), (1, 1));
 }
@@ -295,7 +296,7 @@ async fn every_attempt_tells_the_time_that_is_left_and_one_absolute_deadline() {
     steps.push(json(201, &hold("hld_1", "held")));
     let server = Scripted::start(steps);
     let placing = place(&hasty_client(&server, BRIEF), SECONDS).await;
-    assert!(matches!(placing, Placing::Placed { .. }), "{placing:?}");
+    assert!(placing.is_ok(), "{placing:?}");
     let number = |name: &str| -> Vec<u64> {
         let got = server.got();
         let texts = got.iter().map(|got| got.header(name).expect("it is sent").to_owned());
@@ -323,13 +324,12 @@ async fn a_silent_cluster_costs_no_more_than_the_deadline() {
     let begun = now();
     let placing = place(&client_of(&[server.url()]), BRIEF).await;
     let took = now() - begun;
-    assert!(matches!(placing, Placing::Unresolved { .. }), "{placing:?}");
+    assert!(matches!(placing, Err(CallError::Unknown { .. })), "{placing:?}");
     assert!(took < BRIEF + Duration::from_millis(900), "{took:?}");
 }
 
 #[tokio::test]
 async fn a_confirm_refused_after_an_unanswered_attempt_is_unresolved_unless_it_is_final() {
-    let confirm = |reacquire| Change::Confirm { quantity: None, reacquire, reference: None };
     for (reacquire, status, slug, final_state) in [
         (false, 410, "hold-expired", true),
         (true, 410, "hold-expired", false),
@@ -338,9 +338,11 @@ async fn a_confirm_refused_after_an_unanswered_attempt_is_unresolved_unless_it_i
     ] {
         let server = Scripted::start(vec![Step::Break, problem(status, slug)]);
         let client = client_of(&[server.url()]);
-        let changed = client.change("hld_1", &confirm(reacquire), "key-2", now() + SECONDS).await;
+        let mut options = ConfirmOptions::default();
+        options.reacquire = reacquire;
+        let changed = client.confirm("hld_1", &options, "key-2", now() + SECONDS).await;
         match (&changed, final_state) {
-            (Changed::Refused(_), true) | (Changed::Unresolved { .. }, false) => {}
+            (Err(CallError::Refused(_)), true) | (Err(CallError::Unknown { .. }), false) => {}
             (other, _) => panic!("{slug} with reacquire {reacquire}: {other:?}"),
         }
     }
@@ -354,8 +356,8 @@ async fn a_void_is_repeated_until_it_is_answered() {
         json(200, r#"{"state":"voided"}"#),
     ]);
     let client = client_of(&[server.url()]);
-    let voided = client.void("x", Some("ann"), None, "key-1", now() + SECONDS).await;
-    assert!(matches!(voided, Ok(Voiding::Voided)), "{voided:?}");
+    let voided = client.void_key(&one_of("x"), "key-1", now() + SECONDS).await;
+    assert!(matches!(voided, Ok(None)), "{voided:?}");
 }
 
 #[tokio::test]
@@ -374,8 +376,8 @@ async fn the_tenant_and_the_encoded_item_travel() {
     let mut config = ClientConfig::new([server.url()]);
     config.tenant = Some("shop-1".into());
     let client = Client::new(config).expect("a right URL");
-    let placing = client.place("a b%", &NewHold::new(1, "ann"), "k", now() + SECONDS).await;
-    assert!(matches!(placing, Placing::Placed { .. }), "{placing:?}");
+    let placing = client.reserve(&one_of("a b%"), "k", now() + SECONDS).await;
+    assert!(placing.is_ok(), "{placing:?}");
     let got = &server.got()[0];
     assert_eq!(got.line, "POST /v1/items/a%20b%25/holds");
     assert_eq!(got.header("holdfast-tenant"), Some("shop-1"));
@@ -388,8 +390,8 @@ async fn value_that_cannot_be_sent_as_it_is_meant_is_invalid_before_any_request(
         quantity: Option<f64>,
     }
     let server = Scripted::start(Vec::new());
-    let (client, new, until) =
-        (client_of(&[server.url()]), NewHold::new(1, "ann"), now() + SECONDS);
+    let client = client_of(&[server.url()]);
+    let until = now() + SECONDS;
     for number in [f64::NAN, f64::INFINITY] {
         let body = [Part { quantity: Some(number) }];
         let sent = client.send(Method::POST, "/v1/holds/h/return", Some(&body), Some("k"), until);
@@ -399,18 +401,13 @@ async fn value_that_cannot_be_sent_as_it_is_meant_is_invalid_before_any_request(
         assert!(matches!(client.get(path).await, Err(CallError::Invalid(_))), "{path}");
     }
     for (name, key) in [("", "k"), ("x", ""), ("x", "k "), ("x", "\tk")] {
-        let placing = client.place(name, &new, key, until).await;
-        assert!(matches!(placing, Placing::Invalid(_)), "{placing:?}");
-        let changed = client.change(name, &Change::Return { quantity: None }, key, until).await;
-        assert!(matches!(changed, Changed::Invalid(_)), "{changed:?}");
+        let placing = client.reserve(&one_of(name), key, until).await;
+        assert!(matches!(placing, Err(CallError::Invalid(_))), "{placing:?}");
+        let changed = client.take_back(name, &ReturnOrder::all(), key, until).await;
+        assert!(matches!(changed, Err(CallError::Invalid(_))), "{changed:?}");
     }
-    for wait in [Duration::from_micros(999), Duration::MAX] {
-        let joining = client.place_or_wait("x", &new, wait, "k", until).await;
-        assert!(matches!(joining, Joining::Other(Placing::Invalid(_))), "{joining:?}");
-    }
-    let all = Change::Return { quantity: None };
-    let (changed, _) = client.change_units("h", &all, Some(&[]), "k", until).await;
-    assert!(matches!(changed, Changed::Refused(problem) if problem.slug == "validation"));
+    let changed = client.take_back("h", &ReturnOrder::named([""; 0]), "k", until).await;
+    assert!(matches!(changed, Err(CallError::Refused(problem)) if problem.slug == "validation"));
     assert_eq!(server.got().len(), 0);
 }
 

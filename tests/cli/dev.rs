@@ -5,9 +5,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use holdfast::client::{
-    CallError, Client, ClientConfig, Credentials, NewHold, Placing, Purchase, Selection,
-};
+use holdfast::client::{CallError, Client, ClientConfig, Credentials, Purchase, Selection};
 use http::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -67,8 +65,10 @@ async fn sell_the_only_mug(client: &Client) {
     let (path, body) = ("/v1/items/mug", json!({"total": 1}));
     let made = client.send(Method::PUT, path, Some(&body), None, client.deadline()).await;
     assert_eq!(made.expect("an item").status, 201);
-    let placed = client.place("mug", &NewHold::new(1, "ann"), "k", client.deadline()).await;
-    assert!(matches!(placed, Placing::Placed { replayed: false, .. }), "{placed:?}");
+    let placed = client
+        .reserve(&Purchase::of("mug", Selection::any(1), "ann"), "k", client.deadline())
+        .await;
+    assert!(placed.as_ref().is_ok_and(|hold| !hold.replayed), "{placed:?}");
 }
 
 #[tokio::test]

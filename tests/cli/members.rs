@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use holdfast::api::AdjustmentList;
 use holdfast::client::{
-    AdjustedTogether, EventPage, Hold, HoldDetails, ItemDefinition, ItemInfo, KeyReceipt,
-    LineDetails, MovementPage, OrderRules, Reservation, Section, StockRow,
+    AdjustedTogether, EventPage, ItemDefinition, ItemInfo, KeyReceipt, MovementPage, OrderRules,
+    Reservation, Section, StockRow,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -77,12 +77,4 @@ fn growable_types_have_every_documented_member() {
         dropped::<AdjustedTogether>("AdjustedItems"),
     ];
     assert!(lost.iter().all(BTreeSet::is_empty), "{lost:?}");
-}
-
-#[test]
-fn older_types_of_a_hold_lack_only_the_members_of_a_wait() {
-    let lost = &dropped::<Hold>("Hold") & &dropped::<HoldDetails>("Hold");
-    let lost = &lost & &dropped::<LineDetails>("Hold");
-    let own = lost.iter().filter(|path| !path.starts_with("Hold.lines."));
-    assert_eq!(Vec::from_iter(own), ["Hold.ahead", "Hold.wait_ms"]);
 }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use holdfast::client::{Client, ClientConfig, NewHold, Placing};
+use holdfast::client::{Client, ClientConfig, Purchase, Selection};
 use http::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -107,8 +107,10 @@ async fn lost_lines(client: &Client) -> f64 {
 async fn sell_new_item(client: &Client, item: &str) {
     let (path, body) = (format!("/v1/items/{item}"), json!({"total": 1}));
     client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await.expect("an item");
-    let placed = client.place(item, &NewHold::new(1, "ann"), item, client.deadline()).await;
-    assert!(matches!(placed, Placing::Placed { .. }), "{placed:?}");
+    let placed = client
+        .reserve(&Purchase::of(item, Selection::any(1), "ann"), item, client.deadline())
+        .await;
+    assert!(placed.is_ok(), "{placed:?}");
 }
 
 /// Sells until the node has lost log lines, and once more. Returns the items.

@@ -4,8 +4,8 @@
 use std::net::TcpListener;
 use std::process::{Command, Output};
 
-use holdfast::server::http::{Connections, HttpState, Limits, router, serve};
-use holdfast::server::ledger::SchemaVersion;
+use holdfast_ledger::SchemaVersion;
+use holdfast_server::http::{Connections, HttpState, Limits, router, serve};
 use serde_json::Value;
 
 use crate::node::LedgerBackend;

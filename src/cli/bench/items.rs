@@ -1,10 +1,9 @@
 //! The items of a run: their names, single holds, and requests for all of them at once.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_client::{Client, NewHold};
+use holdfast_client::{Client, Purchase, Selection};
 use serde_json::{Value, json};
 
-use crate::hold::placed;
 use crate::output::progress::bar;
 use crate::{CliError, audit};
 
@@ -18,10 +17,9 @@ pub(super) fn item_name(first: &str, index: u64) -> String {
 
 /// Holds one unit for as long as the item allows.
 pub(super) async fn hold_one(client: &Client, item: &str, buyer: &str) -> Result<(), CliError> {
-    placed(
-        client.place(item, &NewHold::new(1, buyer), &client.fresh_key(), client.deadline()).await,
-    )
-    .map(drop)
+    let purchase = Purchase::of(item, Selection::any(1), buyer);
+    client.reserve(&purchase, &client.fresh_key(), client.deadline()).await?;
+    Ok(())
 }
 
 /// Runs `task` for every index below `count`, concurrently. The results are in index order.

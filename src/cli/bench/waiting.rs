@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use holdfast_client::Client;
+use holdfast_client::{Client, Purchase, Selection};
 use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
@@ -144,7 +144,9 @@ async fn probe(
             Err(failure) => return Err(failure),
         }
         let begun = now();
-        client.void(item, Some(&key), None, &key, client.deadline()).await?;
+        client
+            .void_key(&Purchase::of(item, Selection::any(1), &key), &key, client.deadline())
+            .await?;
         times.borrow_mut().record(now() - begun);
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Client, NewHold, Placing};
+use holdfast_client::{Client, Purchase, Selection};
 use holdfast_server::runtime::{now, sleep, spawn, timeout};
 use http::Method;
 use serde_json::json;
@@ -58,16 +58,16 @@ async fn admit_buyers(client: &Client, item: &'static str, per_second: u32) {
 
 /// Places a hold, and takes the buyer's step some seconds later.
 async fn buy(client: Client, item: &'static str, buyer: u32) {
-    let new = NewHold::new(1, format!("buyer-{buyer}"));
+    let new = Purchase::of(item, Selection::any(1), format!("buyer-{buyer}"));
     let key = format!("order-{buyer}");
     let deadline = || now() + Duration::from_millis(TTL_MS);
-    let Placing::Placed { hold, .. } = client.place(item, &new, &key, deadline()).await else {
+    let Ok(hold) = client.reserve(&new, &key, deadline()).await else {
         return;
     };
     let Some(step) = step_of(buyer) else { return };
     sleep(Duration::from_millis(rand::random_range(2_000..8_000))).await;
     // A hold whose step fails expires like an abandoned one.
-    let _ = client.change(&hold.id, &step, &client.fresh_key(), deadline()).await;
+    let _ = step.take(&client, &hold.id, deadline()).await;
 }
 
 /// Kills and restarts the leader of the first item. Node 1 serves the dashboard and must stay, so

@@ -10,7 +10,8 @@ mod seats;
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_client::{Client, Step};
+use holdfast_client::{CallError, Client, ConfirmOptions, Reservation};
+use holdfast_server::runtime::Instant;
 use serde_json::json;
 
 use super::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
@@ -91,15 +92,34 @@ impl Shop<'_> {
     }
 }
 
-const PAY: Step = Step::Confirm { quantity: None, reacquire: false, reference: None };
-const GIVE_BACK: Step = Step::Release { reason: None };
+/// A buyer's step after a grant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BuyerStep {
+    Pay,
+    GiveBack,
+}
+
+impl BuyerStep {
+    async fn take(
+        self,
+        client: &Client,
+        id: &str,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        let key = client.fresh_key();
+        match self {
+            BuyerStep::Pay => client.confirm(id, &ConfirmOptions::default(), &key, deadline).await,
+            BuyerStep::GiveBack => client.release(id, None, &key, deadline).await,
+        }
+    }
+}
 
 /// Returns a buyer's step after a grant. Of ten buyers, seven pay, two release the hold and one
 /// abandons it.
-fn step_of(buyer: u32) -> Option<Step> {
+fn step_of(buyer: u32) -> Option<BuyerStep> {
     match buyer % 10 {
-        0..=6 => Some(PAY),
-        7 | 8 => Some(GIVE_BACK),
+        0..=6 => Some(BuyerStep::Pay),
+        7 | 8 => Some(BuyerStep::GiveBack),
         _ => None,
     }
 }

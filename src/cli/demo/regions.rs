@@ -5,13 +5,12 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_client::{Changed, Client, NewHold};
+use holdfast_client::{CallError, Client, Purchase, Selection};
 use holdfast_ledger::shop::link::round::Levelling;
 use holdfast_server::runtime::{now, sleep};
 use serde_json::{Value, json};
 
-use super::{Demo, PAY};
-use crate::hold::placed;
+use super::{BuyerStep, Demo};
 use crate::json::JsonFields;
 use crate::link::regions::LinkedRegions;
 use crate::link::schedule;
@@ -122,18 +121,12 @@ impl LinkedSale<'_> {
     async fn buy(&self, client: &Client) -> Result<u64, CliError> {
         let key = client.fresh_key();
         let deadline = now() + TIMEOUT;
-        let hold =
-            match placed(client.place(&self.item, &NewHold::new(1, &key), &key, deadline).await) {
-                Err(CliError::Refused(_)) => return Ok(0),
-                result => result?.0,
-            };
-        match client.change(&hold.id, &PAY, &client.fresh_key(), deadline).await {
-            Changed::Done { hold, .. } => Ok(hold.sold),
-            Changed::Refused(problem) => Err(CliError::Refused(problem)),
-            Changed::Unavailable(last)
-            | Changed::Unresolved { last, .. }
-            | Changed::Invalid(last) => Err(CliError::Unavailable(last)),
-        }
+        let purchase = Purchase::of(&self.item, Selection::any(1), &key);
+        let hold = match client.reserve(&purchase, &key, deadline).await {
+            Err(CallError::Refused(_)) => return Ok(0),
+            result => result?,
+        };
+        Ok(BuyerStep::Pay.take(client, &hold.id, deadline).await?.sold)
     }
 
     /// Runs the link while buyers in the second region keep trying. Returns the units sold.

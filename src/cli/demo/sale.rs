@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use holdfast_client::{Changed, Hold, NewHold, Placing, Step};
+use holdfast_client::{CallError, Purchase, Reservation, Selection};
 use holdfast_server::runtime::{Instant, now, sleep};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::{PAY, Shop, step_of};
+use super::{BuyerStep, Shop, step_of};
 use crate::latency::Latencies;
 use crate::local_cluster::LocalCluster;
 use crate::output::format::millis;
@@ -99,57 +99,58 @@ impl<'a> DemoSale<'a> {
         let message = if all_pay { "the last units" } else { "buyers" };
         let progress = &bar(u64::from(buyers.end - buyers.start), message);
         let visit = |buyer| async move {
-            self.buy(buyer, if all_pay { Some(PAY) } else { step_of(buyer) }).await;
+            self.buy(buyer, if all_pay { Some(BuyerStep::Pay) } else { step_of(buyer) }).await;
             progress.inc(1);
         };
         stream::iter(buyers).for_each_concurrent(CONCURRENCY, visit).await;
     }
 
-    async fn buy(&self, buyer: u32, step: Option<Step>) {
+    async fn buy(&self, buyer: u32, step: Option<BuyerStep>) {
         let client = self.shop.client;
-        let new = NewHold::new(1, format!("buyer-{buyer}"));
+        let new = Purchase::of(&self.item, Selection::any(1), format!("buyer-{buyer}"));
         let key = client.fresh_key();
         let begun = now();
-        let placing = client.place(&self.item, &new, &key, begun + OPERATION_TIMEOUT).await;
+        let placing = client.reserve(&new, &key, begun + OPERATION_TIMEOUT).await;
         let Some(hold) = self.tally.lock().record(placing, now() - begun) else { return };
         if buyer.is_multiple_of(4) {
             self.retry(&new, &key, &hold.id).await;
         }
         match step {
-            Some(step) => self.act(&step, &hold.id).await,
+            Some(step) => self.act(step, &hold.id).await,
             None => self.tally.lock().walked_away += 1,
         }
     }
 
     /// Repeats a placement with the same key, like a client that lost the response.
-    async fn retry(&self, new: &NewHold, key: &str, id: &str) {
-        let again = self.shop.client.place(&self.item, new, key, now() + OPERATION_TIMEOUT).await;
+    async fn retry(&self, new: &Purchase, key: &str, id: &str) {
+        let again = self.shop.client.reserve(new, key, now() + OPERATION_TIMEOUT).await;
         let mut tally = self.tally.lock();
         tally.retried += 1;
         match again {
-            Placing::Placed { hold, .. } if hold.id == id => {}
-            Placing::Placed { hold, .. } => {
+            Ok(hold) if hold.id == id => {}
+            Ok(hold) => {
                 tally.faults.push(format!("one key made two holds: {id} and {}", hold.id));
             }
             // The hold may have ended in the meantime, or the retry timed out.
-            Placing::Refused(_) | Placing::GaveUp { .. } | Placing::Unresolved { .. } => {}
-            Placing::Invalid(message) => tally.faults.push(message),
+            Err(CallError::Refused(_) | CallError::Unavailable(_) | CallError::Unknown { .. }) => {}
+            Err(CallError::Invalid(message)) => tally.faults.push(message),
         }
     }
 
-    async fn act(&self, step: &Step, id: &str) {
-        let key = self.shop.client.fresh_key();
-        let changed = self.shop.client.change(id, step, &key, now() + OPERATION_TIMEOUT).await;
+    async fn act(&self, step: BuyerStep, id: &str) {
+        let changed = step.take(self.shop.client, id, now() + OPERATION_TIMEOUT).await;
         let mut tally = self.tally.lock();
         match changed {
-            Changed::Done { .. } if matches!(step, Step::Confirm { .. }) => {
+            Ok(_) if step == BuyerStep::Pay => {
                 tally.confirmed.insert(id.to_owned());
             }
-            Changed::Done { .. } => tally.released += 1,
-            Changed::Refused(problem) => *tally.refused.entry(problem.slug).or_default() += 1,
-            Changed::Unavailable(_) => tally.gave_up += 1,
-            Changed::Unresolved { .. } => tally.unknown += 1,
-            Changed::Invalid(message) => tally.faults.push(message),
+            Ok(_) => tally.released += 1,
+            Err(CallError::Refused(problem)) => {
+                *tally.refused.entry(problem.slug).or_default() += 1
+            }
+            Err(CallError::Unavailable(_)) => tally.gave_up += 1,
+            Err(CallError::Unknown { .. }) => tally.unknown += 1,
+            Err(CallError::Invalid(message)) => tally.faults.push(message),
         }
     }
 
@@ -181,21 +182,25 @@ impl<'a> DemoSale<'a> {
 
 impl SaleTally {
     /// Counts a placement, and returns its hold if it was granted.
-    fn record(&mut self, placing: Placing, took: Duration) -> Option<Hold> {
+    fn record(
+        &mut self,
+        placing: Result<Reservation, CallError>,
+        took: Duration,
+    ) -> Option<Reservation> {
         match placing {
-            Placing::Placed { hold, .. } => {
+            Ok(hold) => {
                 self.placing.record(took);
                 self.placed += 1;
                 self.failover = self.failover.or(self.killed_at.map(|killed| now() - killed));
                 return Some(hold);
             }
-            Placing::Refused(problem) => {
+            Err(CallError::Refused(problem)) => {
                 self.placing.record(took);
                 *self.refused.entry(problem.slug).or_default() += 1;
             }
-            Placing::GaveUp { .. } => self.gave_up += 1,
-            Placing::Unresolved { .. } => self.unknown += 1,
-            Placing::Invalid(message) => self.faults.push(message),
+            Err(CallError::Unavailable(_)) => self.gave_up += 1,
+            Err(CallError::Unknown { .. }) => self.unknown += 1,
+            Err(CallError::Invalid(message)) => self.faults.push(message),
         }
         None
     }

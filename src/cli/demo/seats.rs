@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_client::{Changed, HoldOrder, Selection};
+use holdfast_client::{CallError, Purchase, Selection};
 use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::{GIVE_BACK, PAY, Shop};
+use super::{BuyerStep, Shop};
 use crate::hall::{HallChart, SeatState, section_path};
-use crate::hold::placed;
 use crate::json::JsonFields;
 use crate::local_cluster::LocalCluster;
 use crate::output::progress::spinner;
@@ -142,7 +141,10 @@ impl<'a> HallSale<'a> {
             }
             let chart = HallChart::read(self.shop.client, &self.hall).await?;
             let visit = |seat: String| {
-                self.buy(HoldOrder::new(Selection::named([&seat]), format!("late-{seat}")), 0)
+                self.buy(
+                    Purchase::of(&self.hall, Selection::named([&seat]), format!("late-{seat}")),
+                    0,
+                )
             };
             let free = stream::iter(chart.units_in(SeatState::Free));
             free.map(Ok).try_for_each_concurrent(CONCURRENCY, visit).await?;
@@ -151,7 +153,7 @@ impl<'a> HallSale<'a> {
     }
 
     /// Some buyers pick a seat, most ask for the best of a category, and some also need parking.
-    fn wish(&self, buyer: u32, seats: &[String]) -> HoldOrder {
+    fn wish(&self, buyer: u32, seats: &[String]) -> Purchase {
         let party = rand::random_range(1..=4);
         let selection = match buyer % 5 {
             0 => Selection::named([&seats[rand::random_range(0..seats.len())]]),
@@ -160,7 +162,7 @@ impl<'a> HallSale<'a> {
             3 => Selection::adjacent(party).in_category("bronze"),
             _ => Selection::any(party),
         };
-        let order = HoldOrder::new(selection, format!("buyer-{buyer}"));
+        let order = Purchase::of(&self.hall, selection, format!("buyer-{buyer}"));
         if buyer.is_multiple_of(7) {
             order.with_line(&self.parking, Selection::any(1))
         } else {
@@ -169,7 +171,7 @@ impl<'a> HallSale<'a> {
     }
 
     /// Places an order. By `dice`, from 0 to 9, the buyer then pays, releases or walks away.
-    async fn buy(&self, order: HoldOrder, dice: u8) -> Result<(), CliError> {
+    async fn buy(&self, order: Purchase, dice: u8) -> Result<(), CliError> {
         let client = self.shop.client;
         let key = self.shop.client.fresh_key();
         self.tally.lock().buyers += 1;
@@ -177,33 +179,29 @@ impl<'a> HallSale<'a> {
             *self.tally.lock().refused.entry(slug).or_default() += 1;
             Ok(())
         };
-        let (placing, details) =
-            client.place_order(&self.hall, &order, &key, now() + TIMEOUT).await;
-        let hold = match placed(placing) {
-            Err(CliError::Refused(problem)) => return refused(problem.slug),
-            result => result?.0,
+        let hold = match client.reserve(&order, &key, now() + TIMEOUT).await {
+            Err(CallError::Refused(problem)) => return refused(problem.slug),
+            result => result?,
         };
         let mean_ms = if is_interactive() { PAYING_MS } else { PAYING_MS / 10 };
         sleep(Duration::from_millis(rand::random_range(0..2 * mean_ms))).await;
         let step = match dice {
-            0..8 => PAY,
-            8 => GIVE_BACK,
+            0..8 => BuyerStep::Pay,
+            8 => BuyerStep::GiveBack,
             _ => {
                 self.tally.lock().abandoned += 1;
                 return Ok(());
             }
         };
-        match client.change(&hold.id, &step, &client.fresh_key(), now() + TIMEOUT).await {
-            Changed::Done { hold, .. } if hold.sold == 0 => self.tally.lock().released += 1,
-            Changed::Done { .. } => {
+        match step.take(client, &hold.id, now() + TIMEOUT).await {
+            Ok(changed) if changed.sold == 0 => self.tally.lock().released += 1,
+            Ok(_) => {
                 let mut tally = self.tally.lock();
-                tally.sold.extend(details.units);
+                tally.sold.extend(hold.units);
                 tally.carts += order.lines.len() as u64;
             }
-            Changed::Refused(problem) => return refused(problem.slug),
-            Changed::Unavailable(last)
-            | Changed::Unresolved { last, .. }
-            | Changed::Invalid(last) => return Err(CliError::Unavailable(last)),
+            Err(CallError::Refused(problem)) => return refused(problem.slug),
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use holdfast_client::{
-    CallError, ChangeCall, Client, Hold, Placing, Problem, RawHold, Reservation, ReservationState,
-    ReturnOrder, Step, is_cart, is_exchanged, path_segment,
+    CallError, ChangeCall, Client, ConfirmOptions, PlacementFailure, Problem, RawHold, Reservation,
+    ReservationState, ReturnOrder, is_cart, is_exchanged, path_segment,
 };
 use http::Method;
 use serde_json::{Value, json};
@@ -208,14 +208,18 @@ impl HoldVerb {
                 print_hold(console, &client.get(&path).await?.body);
             }
             HoldVerb::Extend { ttl_ms, hold } => {
-                hold.change(&client, console, Step::Extend { ttl_ms }, None).await?;
+                hold.change(&client, console, Step::Extend { ttl_ms }).await?;
             }
             HoldVerb::Confirm { quantity, reacquire, reference, units, hold } => {
-                let step = Step::Confirm { quantity, reacquire, reference };
-                hold.change(&client, console, step, units).await?;
+                let mut options = ConfirmOptions::default();
+                options.quantity = quantity;
+                options.units = units;
+                options.reacquire = reacquire;
+                options.reference = reference;
+                hold.change(&client, console, Step::Confirm(options)).await?;
             }
             HoldVerb::Release { reason, hold } => {
-                hold.change(&client, console, Step::Release { reason }, None).await?;
+                hold.change(&client, console, Step::Release { reason }).await?;
             }
             HoldVerb::Ship { id, shipped, lines } => {
                 ship(&client, console, &id, shipped, lines).await?;
@@ -240,27 +244,33 @@ impl HoldVerb {
     }
 }
 
-/// Converts a placement's outcome to the hold and its replay flag, or to a failure.
-pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), CliError> {
-    match placing {
-        Placing::Placed { hold, replayed } => Ok((hold, replayed)),
-        Placing::Refused(problem) => Err(CliError::Refused(problem)),
-        Placing::GaveUp { key, last } => Err(CliError::Unavailable(format!(
+/// A change of an unsold hold or order.
+pub(super) enum Step {
+    Extend { ttl_ms: Option<u64> },
+    Confirm(ConfirmOptions),
+    Release { reason: Option<String> },
+}
+
+/// Explains a failed placement, and what to do with its key.
+pub(super) fn not_placed(failure: PlacementFailure) -> CliError {
+    match failure {
+        PlacementFailure::Refused(problem) => CliError::Refused(problem),
+        PlacementFailure::GaveUp { key, last } => CliError::Unavailable(format!(
             "gave up; there is certainly no hold. Retry with another key than {key}, which may be \
              void.\nLast response: {last}"
-        ))),
-        Placing::Unresolved { key, by_this_call: true, last } => {
-            Err(CliError::unknown(&key, &last))
+        )),
+        PlacementFailure::Unresolved { key, by_this_call: true, last } => {
+            CliError::unknown(&key, &last)
         }
-        Placing::Unresolved { key, by_this_call: false, last } => {
+        PlacementFailure::Unresolved { key, by_this_call: false, last } => {
             let key = shell_quote(&key);
-            Err(CliError::Unavailable(format!(
+            CliError::Unavailable(format!(
                 "no node could act in time, and this run took nothing: {last}\nRun the same \
                  command again with --key {key}: it also finds the hold of an earlier run with \
                  this key, if there is one"
-            )))
+            ))
         }
-        Placing::Invalid(message) => Err(CliError::Usage(message)),
+        PlacementFailure::Invalid(message) => CliError::Usage(message),
     }
 }
 
@@ -270,17 +280,20 @@ impl HoldArgs {
         client: &Client,
         console: Console,
         step: Step,
-        units: Option<Vec<String>>,
     ) -> Result<(), CliError> {
         let key = self.key.or_fresh(client);
-        let call = ChangeCall::of_step(&step, units.as_deref(), &key);
-        let is_confirm = matches!(step, Step::Confirm { .. });
+        let call = match &step {
+            Step::Extend { ttl_ms } => ChangeCall::of_extension(*ttl_ms, &key),
+            Step::Confirm(options) => ChangeCall::of_confirm(options, &key),
+            Step::Release { reason } => ChangeCall::of_release(reason.as_deref(), &key),
+        };
+        let is_confirm = matches!(step, Step::Confirm(_));
         let changed = with_key(&key, send_change(client, &self.id, call)).await?;
         if is_confirm && let Err(CallError::Unknown { last, .. }) = &changed {
             let last = format!("{last}\nDo not refund until this confirmation has an answer.");
             return Err(CliError::unknown(&key, &last));
         }
-        if matches!(step, Step::Confirm { reacquire: true, .. })
+        if matches!(&step, Step::Confirm(options) if options.reacquire)
             && let Err(CallError::Refused(refusal)) = changed
         {
             if refusal.status == 409 && !refusal.members.contains_key("hold") {
@@ -293,7 +306,7 @@ impl HoldArgs {
         if !hold.replayed && !moved_deadline(&step, hold.expires_in_ms) {
             console.message("(deadline unchanged: the hold already lasts longer)");
         }
-        if let Step::Confirm { reference: Some(own), .. } = &step
+        if let Step::Confirm(ConfirmOptions { reference: Some(own), .. }) = &step
             && let Some(first) =
                 hold.confirm_reference.as_ref().filter(|it| hold.replayed && *it != own)
         {
@@ -456,14 +469,14 @@ mod tests {
     #[test]
     fn giving_up_says_that_there_is_no_hold_and_unresolved_names_the_key() {
         let last = "503: The shard has no fresh quorum.".into();
-        let gave_up = Placing::GaveUp { key: "k-7".into(), last };
-        let failure = placed(gave_up).expect_err("no hold").to_string();
+        let gave_up = PlacementFailure::GaveUp { key: "k-7".into(), last };
+        let failure = not_placed(gave_up).to_string();
         assert!(failure.contains("certainly no hold"), "{failure}");
         assert!(failure.contains("another key than k-7"), "{failure}");
         for by_this_call in [true, false] {
             let last = "504".into();
-            let unresolved = Placing::Unresolved { key: "k-9".into(), by_this_call, last };
-            let failure = placed(unresolved).expect_err("unknown");
+            let unresolved = PlacementFailure::Unresolved { key: "k-9".into(), by_this_call, last };
+            let failure = not_placed(unresolved);
             let message = failure.to_string();
             assert!(message.contains("--key k-9"), "{message}");
             assert_eq!(message.contains("outcome is unknown"), by_this_call, "{message}");

@@ -2,13 +2,12 @@
 
 use clap::Args;
 use holdfast_client::{
-    Client, HoldOrder, OrderLine, PlaceCall, Reservation, ReservationState, Selection, SoldUnits,
+    Client, PlaceCall, Purchase, PurchaseLine, Reservation, ReservationState, Selection, SoldUnits,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{placed, why_paid};
+use super::{not_placed, why_paid};
 use crate::CliError;
-use crate::json::without_nulls;
 use crate::output::Console;
 use crate::parse::{quantity, span_ms, whole_ms};
 use crate::request::{KeyArg, with_key};
@@ -58,7 +57,7 @@ pub(crate) struct PlaceArgs {
     adjacent: bool,
     /// Add an item to make a cart, like parking=1 or late-show=104.12.8,104.12.9 (repeatable).
     #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line, requires = "buyer")]
-    lines: Vec<OrderLine>,
+    lines: Vec<PurchaseLine>,
     /// Release this unsold hold of the item in the same step. Its units count as free for this
     /// placement alone, and it stays as it is if the placement is refused.
     #[arg(long, value_name = "HOLD", conflicts_with_all = ["returns", "wait", "lines"])]
@@ -92,9 +91,9 @@ pub(crate) fn units_of<'a>(text: &'a str, example: &str) -> Result<(&'a str, Sel
     Ok((name, selection))
 }
 
-pub(crate) fn line(text: &str) -> Result<OrderLine, String> {
+pub(crate) fn line(text: &str) -> Result<PurchaseLine, String> {
     let (item, selection) = units_of(text, "parking=1 or late-show=104.12.8,104.12.9")?;
-    Ok(OrderLine::new(item, selection))
+    Ok(PurchaseLine::of(item, selection))
 }
 
 fn sold_units(text: &str) -> Result<SoldUnits, String> {
@@ -113,8 +112,9 @@ impl PlaceArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let named = (!self.units.is_empty()).then_some(self.units.len() as u64);
         let returned = self.returns.as_ref().and_then(|sold| sold.quantity);
-        let mut order = HoldOrder::default();
-        let selection = &mut order.selection;
+        let mut order = Purchase::default();
+        order.item = Some(self.item);
+        let selection = order.selection.insert(Selection::default());
         selection.quantity = self.quantity.or(named).or(returned).unwrap_or(1);
         selection.units = self.units;
         selection.adjacent = self.adjacent;
@@ -133,17 +133,13 @@ impl PlaceArgs {
             sold.after_shipment = self.after_shipment;
             sold.restock = !self.no_restock;
         }
-        let mut body = json!(order);
-        body["wait_ms"] = json!(self.wait);
+        order.wait_ms = self.wait;
         // An earlier run with this key may have had an unknown outcome.
         let key_was_used = self.key.key.is_some();
         let key = self.key.or_fresh(client);
-        let body = without_nulls(body);
-        let call = PlaceCall { key_was_used, ..order.call(&self.item, &key) };
-        let raw = match with_key(&key, client.place_raw(call, &body, client.deadline())).await? {
-            Ok(raw) => raw,
-            Err(failed) => return placed(*failed).map(drop),
-        };
+        let call = PlaceCall { key_was_used, ..order.call(&key) };
+        let placed = with_key(&key, client.place_raw(call, &order, client.deadline())).await?;
+        let raw = placed.map_err(|failure| not_placed(*failure))?;
         let hold: Value = raw.parse().map_err(CliError::Usage)?;
         let Reservation { id, state, .. } = decode(&hold)?;
         console.object(&hold);
@@ -169,6 +165,8 @@ impl PlaceArgs {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

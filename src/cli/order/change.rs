@@ -3,7 +3,7 @@
 //! The body depends only on the flags and the order's regions, so a repeat sends the same one.
 
 use clap::Args;
-use holdfast_client::{Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation};
+use holdfast_client::{Client, LineReturn, OrderChange, PurchaseLine, Reservation};
 use holdfast_ledger::HoldId;
 use serde_json::json;
 
@@ -26,7 +26,7 @@ pub(crate) struct ChangeOrderArgs {
     returns: Vec<LineReturn>,
     /// An item to add, with its quantity or seats, like cap=2 (repeatable).
     #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line)]
-    lines: Vec<OrderLine>,
+    lines: Vec<PurchaseLine>,
     /// A line from the first of up to 8 items that has its quantity, like mug/berlin,mug/lyon=2
     /// (repeatable).
     #[arg(long = "from", value_name = "ITEMS=UNITS", value_parser = choice)]
@@ -67,7 +67,7 @@ impl ChangeOrderArgs {
             units.after_shipment |= self.after_shipment;
             units.restock &= !self.no_restock;
         }
-        let lines = self.lines.into_iter().map(|line| PurchaseLine::of(line.item, line.selection));
+        let lines = self.lines.into_iter();
         change.lines = lines.chain(self.choices).collect();
         let Reservation { id, lines, .. } =
             self.order.named.one(client, OrderStage::Changeable).await?;

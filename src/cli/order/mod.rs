@@ -9,9 +9,9 @@ mod ship;
 pub(super) mod view;
 
 use clap::{Args, Subcommand};
-use holdfast_client::{ReturnOrder, Step, path_segment};
+use holdfast_client::{ConfirmOptions, ReturnOrder, path_segment};
 
-use super::hold::HoldArgs;
+use super::hold::{HoldArgs, Step};
 use super::parse::whole_ms;
 use super::request::KeyArg;
 use super::{CliError, GlobalArgs};
@@ -149,7 +149,7 @@ impl OrderVerb {
         let console = global.console();
         let change = async |order: KeyedOrderArgs, step| {
             let id = order.named.one(client, OrderStage::Any).await?.id;
-            HoldArgs { id, key: order.key }.change(client, console, step, None).await
+            HoldArgs { id, key: order.key }.change(client, console, step).await
         };
         match self {
             OrderVerb::Place(place) => Box::pin(place.run(client, console)).await,
@@ -172,7 +172,10 @@ impl OrderVerb {
             }
             OrderVerb::Extend { ttl_ms, order } => change(order, Step::Extend { ttl_ms }).await,
             OrderVerb::Confirm { reacquire, reference, order } => {
-                change(order, Step::Confirm { quantity: None, reacquire, reference }).await
+                let mut options = ConfirmOptions::default();
+                options.reacquire = reacquire;
+                options.reference = reference;
+                change(order, Step::Confirm(options)).await
             }
             OrderVerb::Release { reason, order } => change(order, Step::Release { reason }).await,
             OrderVerb::Ship(ship) => Box::pin(ship.run(client, console)).await,

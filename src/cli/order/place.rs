@@ -2,8 +2,7 @@
 
 use clap::Args;
 use holdfast_client::{
-    Client, ItemInfo, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation,
-    ReservationState,
+    Client, ItemInfo, PlaceCall, Problem, Purchase, PurchaseLine, Reservation, ReservationState,
 };
 use holdfast_ledger::DEFAULT_REGION;
 use serde_json::Value;
@@ -13,7 +12,7 @@ use super::lookup::{OrderArg, OrderStage, earlier_choice, with_lines};
 use super::view::print_hold;
 use crate::CliError;
 use crate::hold::place::{line, sold_units_of, units_of};
-use crate::hold::{placed, why_paid};
+use crate::hold::{not_placed, why_paid};
 use crate::item::outline::find_item;
 use crate::output::Console;
 use crate::parse::whole_ms;
@@ -25,7 +24,7 @@ struct NewOrderArgs {
     /// An item with its quantity or seats, like mug=2 or concert=104.12.8,104.12.9 (repeatable).
     #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line,
         required_unless_present = "choices")]
-    lines: Vec<OrderLine>,
+    lines: Vec<PurchaseLine>,
     /// A line from the first of up to 8 items that has its quantity, like mug/berlin,mug/lyon=2
     /// (repeatable). Needs a --shop cluster.
     #[arg(long = "from", value_name = "ITEMS=UNITS", value_parser = choice)]
@@ -70,7 +69,7 @@ pub(crate) struct ExchangeArgs {
     /// The units that come back, like shirt/M=1 or concert=104.12.8. ORDER may also be the id of
     /// their line, or of any sold hold.
     #[arg(long = "return", value_name = "ITEM=UNITS", value_parser = line)]
-    returned: OrderLine,
+    returned: PurchaseLine,
     #[command(flatten)]
     new: NewOrderArgs,
     /// The buyer of the new order. Default: that of the old one.
@@ -178,7 +177,7 @@ fn with_edit_advice(problem: Problem, id: &str) -> Problem {
 
 impl ExchangeArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let item = self.returned.item.nfc().to_string();
+        let item = self.returned.item.unwrap_or_default().nfc().to_string();
         let selection = self.returned.selection;
         let found = self.old.holds(client).await?;
         let lines = found.iter().flat_map(with_lines).filter(|line| line.item == item);
@@ -207,9 +206,7 @@ impl ExchangeArgs {
 impl NewOrderArgs {
     fn order_of(&self, buyer: &str) -> Purchase {
         let mut order = Purchase::order(buyer);
-        let lines =
-            self.lines.iter().map(|line| PurchaseLine::of(&line.item, line.selection.clone()));
-        order.lines = lines.chain(self.choices.iter().cloned()).collect();
+        order.lines = self.lines.iter().chain(&self.choices).cloned().collect();
         order.reference.clone_from(&self.reference);
         order
     }
@@ -224,10 +221,8 @@ impl NewOrderArgs {
         let key_was_used = self.key.key.is_some();
         let key = self.key.or_fresh(client);
         let call = PlaceCall { key_was_used, ..order.call(&key) };
-        let raw = match with_key(&key, client.place_raw(call, order, client.deadline())).await? {
-            Ok(raw) => raw,
-            Err(failed) => return placed(*failed).map(drop),
-        };
+        let placed = with_key(&key, client.place_raw(call, order, client.deadline())).await?;
+        let raw = placed.map_err(|failure| not_placed(*failure))?;
         let body: Value = raw.parse().map_err(CliError::Usage)?;
         let Reservation { id, state, .. } = raw.parse().map_err(CliError::Usage)?;
         print_hold(console, &body);

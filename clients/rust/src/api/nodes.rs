@@ -156,7 +156,7 @@ pub struct AddNode {
         schema(nullable = false, minimum = 1_000, maximum = 604_800_000)
     )]
     pub valid_ms: Option<u64>,
-    /// Restricts the token to machines of this region. Needs schema version 2.
+    /// Restricts the token to machines of this region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, min_length = 1, max_length = 255))]
     pub region: Option<String>,

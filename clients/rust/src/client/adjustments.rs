@@ -57,14 +57,14 @@ impl AdjustOptions {
     }
 
     /// Refuses a negative delta with `stock-committed` unless that many units are on the shelf and
-    /// promised to nobody. Needs schema version 7.
+    /// promised to nobody.
     #[must_use]
     pub fn only_free(self) -> AdjustOptions {
         AdjustOptions { only_free: true, ..self }
     }
 
     /// Raises the floor of the region over a positive delta, so that no other region can buy those
-    /// units. Needs [`AdjustOptions::in_region`] and schema version 10.
+    /// units. Needs [`AdjustOptions::in_region`].
     #[must_use]
     pub fn protect(self) -> AdjustOptions {
         AdjustOptions { protect: true, ..self }

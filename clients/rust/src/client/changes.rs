@@ -5,10 +5,9 @@ use serde_json::{Value, json};
 
 use super::batcher::BatchOperation;
 use super::holds::RawHold;
-use super::orders::with_details;
 use super::request::ClientRequest;
 use super::returned::ReviewedRefusal;
-use super::{CallError, Changed, Client, HoldDetails, Problem, Step, path_segment, to_json};
+use super::{CallError, Client, ConfirmOptions, Problem, path_segment, to_json};
 use crate::runtime::Instant;
 
 /// A return of sold units: unshipped ones, or those of a parcel that came back.
@@ -58,19 +57,19 @@ impl ReturnOrder {
         ReturnOrder { units: Some(units.into_iter().map(Into::into).collect()), ..Self::all() }
     }
 
-    /// Writes the units off instead. Needs schema version 6.
+    /// Writes the units off instead.
     #[must_use]
     pub fn without_restock(self) -> ReturnOrder {
         ReturnOrder { restock: false, ..self }
     }
 
-    /// Takes back a cart's lines too. Needs schema version 6.
+    /// Takes back a cart's lines too.
     #[must_use]
     pub fn with_lines(self) -> ReturnOrder {
         ReturnOrder { lines: true, ..self }
     }
 
-    /// Takes back shipped units instead. Needs schema version 7, and excludes the lines.
+    /// Takes back shipped units instead. It excludes the lines.
     #[must_use]
     pub fn after_shipment(self) -> ReturnOrder {
         ReturnOrder { after_shipment: true, ..self }
@@ -81,7 +80,6 @@ impl ReturnOrder {
 #[doc(hidden)]
 pub struct ChangeCall<'a> {
     verb: &'static str,
-    /// The body has no default values, because an older node may not know their members.
     body: Value,
     /// A shipment has no key.
     key: Option<&'a str>,
@@ -96,25 +94,26 @@ impl<'a> ChangeCall<'a> {
         ChangeCall { verb, body, key, is_confirm: false }
     }
 
-    pub fn of_step(step: &Step, units: Option<&[String]>, key: &'a str) -> ChangeCall<'a> {
-        let (verb, mut body) = match step {
-            Step::Extend { ttl_ms } => ("extend", json!({ "ttl_ms": ttl_ms })),
-            Step::Confirm { quantity, reacquire, reference } => {
-                let reacquire = reacquire.then_some(true);
-                let body =
-                    json!({"quantity": quantity, "reacquire": reacquire, "reference": reference});
-                ("confirm", body)
-            }
-            Step::Release { reason } => ("release", json!({ "reason": reason })),
-            Step::Return { quantity } => ("return", json!({ "quantity": quantity })),
-        };
-        body["units"] = json!(units);
-        let is_confirm = matches!(step, Step::Confirm { .. });
-        ChangeCall { is_confirm, ..ChangeCall::new(verb, body, Some(key)) }
+    pub fn of_extension(ttl_ms: Option<u64>, key: &'a str) -> ChangeCall<'a> {
+        ChangeCall::new("extend", json!({ "ttl_ms": ttl_ms }), Some(key))
+    }
+
+    pub fn of_confirm(options: &ConfirmOptions, key: &'a str) -> ChangeCall<'a> {
+        let body = json!({
+            "quantity": options.quantity,
+            "units": options.units,
+            "reacquire": options.reacquire.then_some(true),
+            "reference": options.reference,
+        });
+        ChangeCall { is_confirm: true, ..ChangeCall::new("confirm", body, Some(key)) }
+    }
+
+    pub fn of_release(reason: Option<&str>, key: &'a str) -> ChangeCall<'a> {
+        ChangeCall::new("release", json!({ "reason": reason }), Some(key))
     }
 
     /// A final release is remembered as long as a sale.
-    pub(super) fn of_release(is_final: bool, key: &'a str) -> ChangeCall<'a> {
+    pub(super) fn of_last_release(is_final: bool, key: &'a str) -> ChangeCall<'a> {
         ChangeCall::new("release", json!({"final": is_final.then_some(true)}), Some(key))
     }
 
@@ -145,71 +144,7 @@ impl<'a> ChangeCall<'a> {
 }
 
 impl Client {
-    /// Changes a hold under `key`, retrying with the same key until the deadline.
-    ///
-    /// New code uses [`Client::extend`], [`Client::confirm`] and [`Client::release`].
-    pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
-        let changed = self.change_raw(hold, ChangeCall::of_step(step, None, key), deadline).await;
-        changed.map_or_else(|failed| *failed, RawHold::into_changed)
-    }
-
-    /// As [`Client::change`] with [`Step::Return`], and can write the units off or take back a
-    /// whole cart. Shipped units need [`ReturnOrder::after_shipment`].
-    ///
-    /// New code uses [`Client::take_back`].
-    pub async fn return_units(
-        &self,
-        hold: &str,
-        order: &ReturnOrder,
-        key: &str,
-        deadline: Instant,
-    ) -> (Changed, HoldDetails) {
-        let changed = self.change_raw(hold, ChangeCall::of_return(order, key), deadline).await;
-        with_details(changed, RawHold::into_changed, Changed::Invalid)
-    }
-
-    /// Reports that sold units have left the shelf. Needs schema version 6.
-    ///
-    /// `shipped` is the hold's running total, and `None` means all its sold units. The total never
-    /// falls, so the call needs no key and is safe to repeat.
-    ///
-    /// New code uses [`Client::ship_all`].
-    pub async fn ship(
-        &self,
-        hold: &str,
-        shipped: Option<u64>,
-        deadline: Instant,
-    ) -> (Changed, HoldDetails) {
-        let changed =
-            self.change_raw(hold, ChangeCall::of_shipment(shipped, false), deadline).await;
-        with_details(changed, RawHold::into_changed, Changed::Invalid)
-    }
-
-    /// As [`Client::ship`], for a whole cart, or for a bundle with its parts. With `shipped`, only
-    /// the hold's own parts follow it, and no requested line.
-    ///
-    /// New code uses [`Client::ship_all`].
-    pub async fn ship_with_lines(
-        &self,
-        hold: &str,
-        shipped: Option<u64>,
-        deadline: Instant,
-    ) -> (Changed, HoldDetails) {
-        let changed = self.change_raw(hold, ChangeCall::of_shipment(shipped, true), deadline).await;
-        with_details(changed, RawHold::into_changed, Changed::Invalid)
-    }
-
-    /// Runs any change. Returns the hold, or any outcome but [`Changed::Done`].
-    #[doc(hidden)]
-    pub async fn change_raw(
-        &self,
-        hold: &str,
-        call: ChangeCall<'_>,
-        deadline: Instant,
-    ) -> Result<RawHold, Box<Changed>> {
-        self.run_change(hold, call, deadline).await.map_err(unchanged)
-    }
-
+    /// Runs any change, and retries it with the same key until the deadline.
     #[doc(hidden)]
     pub async fn run_change(
         &self,
@@ -256,18 +191,6 @@ pub(super) fn final_or_unknown(error: CallError, key: Option<&str>) -> CallError
         CallError::Refused(_) | CallError::Unknown { .. } | CallError::Invalid(_) => return error,
     };
     CallError::Unknown { key: key.map(str::to_owned), last }
-}
-
-/// Converts a failure for the calls that answer [`Changed`].
-pub(super) fn unchanged(error: CallError) -> Box<Changed> {
-    Box::new(match error {
-        CallError::Refused(problem) => Changed::Refused(problem),
-        CallError::Unavailable(last) => Changed::Unavailable(last),
-        CallError::Unknown { key, last } => {
-            Changed::Unresolved { key: key.unwrap_or_default(), last }
-        }
-        CallError::Invalid(reason) => Changed::Invalid(reason),
-    })
 }
 
 /// Returns the refusal that a node would give for a wrong field.

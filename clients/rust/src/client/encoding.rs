@@ -4,17 +4,10 @@ use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
-use super::{CallError, NewHold, finite};
+use super::{CallError, finite};
 
 /// All but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-
-impl NewHold {
-    /// Asks for `quantity` units for a buyer.
-    pub fn new(quantity: u64, buyer: impl Into<String>) -> NewHold {
-        NewHold { quantity, buyer: Some(buyer.into()), ..NewHold::default() }
-    }
-}
 
 /// Percent-encodes one path segment or query value.
 pub fn path_segment(text: &str) -> String {

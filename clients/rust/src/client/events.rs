@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::encoding::{not_a, query_of};
 use super::request::ClientRequest;
-use super::{CallError, Client, ListedHold, Problem, Reservation, StockCause, judge};
+use super::{CallError, Client, Problem, Reservation, StockCause, judge};
 use crate::api::Timestamp;
 use crate::runtime::sleep;
 
@@ -107,9 +107,6 @@ pub struct Event {
     /// The number of the event within its revision.
     #[serde(skip_deserializing)]
     pub step: u64,
-    /// As [`Event::reservation`], with the older type.
-    #[serde(skip_deserializing)]
-    pub hold: Option<ListedHold>,
     /// In `hold.returned`: the units that came back with this event.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     pub returned: Option<u64>,
@@ -138,12 +135,9 @@ impl Event {
     fn completed(self) -> Event {
         let [revision, step] =
             ["revision", "step"].map(|name| self.data[name].as_u64().unwrap_or_default());
-        let data = self.kind.starts_with("hold.").then_some(&self.data);
-        let hold = data.and_then(|data| ListedHold::parse(data).ok());
         Event {
             revision,
             step,
-            hold,
             returned: self.data["returned"].as_u64(),
             after_shipment: self.data["after_shipment"].as_bool(),
             restock: self.data["restock"].as_bool(),

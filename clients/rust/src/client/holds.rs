@@ -1,4 +1,4 @@
-//! Placing and voiding holds, and the outcomes of calls about a hold.
+//! Sending a placement, and voiding its key.
 //!
 //! A refusal is final only if no earlier attempt is unanswered. For example: attempt 1 times out,
 //! attempt 2 gets `sold-out`, a unit is released, and attempt 1 arrives and takes it. After an
@@ -17,114 +17,39 @@ use super::batcher::BatchOperation;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
 use super::stalls::subject_of_placement;
-use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
+use super::{CallError, Client, Incoming, Problem, path_segment, to_json};
 use crate::planted::{FORGETS_DOUBT, planted};
 use crate::runtime::{Instant, now};
 
 /// The most time that a placement reserves for its void.
 const VOID_RESERVE_MAX: Duration = Duration::from_secs(1);
 
-/// The outcome of a placement.
+/// The failure of a placement. It tells more than the [`CallError`] that it becomes.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Placing {
-    /// The hold exists. If it is `Sold`, or a cart or exchanged sale that is `Returned`, it has
-    /// been confirmed.
-    Placed {
-        /// The hold.
-        hold: Hold,
-        /// Whether an earlier attempt created the hold, and a retry or the void found it.
-        replayed: bool,
-    },
-    /// A definite refusal: no attempt of this call can still create a hold. `hold-confirmed`,
-    /// `hold-released` and `hold-expired` mean that the key's hold has ended. `too-many-requests`
-    /// means that a rate limit outlasts the deadline.
+#[doc(hidden)]
+pub enum PlacementFailure {
+    /// A definite refusal: no attempt of this call can still create a hold.
     Refused(Problem),
-    /// Time ran out and no live hold exists: no attempt took effect, the key is void, or its hold
-    /// has ended.
-    GaveUp {
-        /// The key.
-        key: String,
-        /// The failure of the last attempt.
-        last: String,
-    },
-    /// Time ran out and the void failed too, so a hold may exist. Retry with this key, or void it.
-    Unresolved {
-        /// The key.
-        key: String,
-        /// Whether this call may have created the hold. If not, only an earlier call with the same
-        /// key can have.
-        by_this_call: bool,
-        /// The failure of the last attempt.
-        last: String,
-    },
+    /// Time ran out and no live hold exists: no attempt took effect, or the key is void.
+    GaveUp { key: String, last: String },
+    /// Time ran out and the void failed too, so a hold may exist. Without `by_this_call`, only an
+    /// earlier call with the same key can have created it.
+    Unresolved { key: String, by_this_call: bool, last: String },
     /// The request cannot be encoded, or the response cannot be parsed.
     Invalid(String),
 }
 
-/// The outcome of a void.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Voiding {
-    /// The key can no longer create a hold.
-    Voided,
-    /// The key had already created this hold. The void leaves it unchanged. A cart that is
-    /// `Returned` was paid, and its lines may still be sold.
-    Made(Hold),
-}
-
-/// A change to a hold.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
-    /// Extends the hold's deadline.
-    Extend {
-        /// The lifetime from now, in ms. Defaults to the hold's own.
-        ttl_ms: Option<u64>,
-    },
-    /// Sells the held units.
-    Confirm {
-        /// The units to sell, if fewer than are held. The rest are released.
-        quantity: Option<u64>,
-        /// Whether to take stock again if the hold has expired.
-        reacquire: bool,
-        /// The caller's reference.
-        reference: Option<String>,
-    },
-    /// Releases the held units.
-    Release {
-        /// The reason to record.
-        reason: Option<String>,
-    },
-    /// Returns sold units that have not shipped. [`Client::return_units`] has more options.
-    Return {
-        /// The number of units. Defaults to all.
-        quantity: Option<u64>,
-    },
-}
-
-/// The outcome of a change.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Changed {
-    /// The change succeeded. After a confirm, a hold is `Returned` if it was exchanged, or if only
-    /// a cart's own item came back.
-    Done {
-        /// The hold.
-        hold: Hold,
-        /// Whether the response replays an earlier one.
-        replayed: bool,
-    },
-    /// A definite refusal: no attempt will change the hold.
-    Refused(Problem),
-    /// No node could serve the request in time. The hold is unchanged.
-    Unavailable(String),
-    /// A copy may still take effect. Retry with this key until the change is done or refused. A
-    /// void does not stop it: after a confirm the hold may be sold, so refund nothing yet.
-    Unresolved {
-        /// The key; empty after [`Client::ship`], which needs none.
-        key: String,
-        /// The failure of the last attempt.
-        last: String,
-    },
-    /// The request cannot be encoded, or the response cannot be parsed.
-    Invalid(String),
+impl From<Box<PlacementFailure>> for CallError {
+    fn from(failure: Box<PlacementFailure>) -> CallError {
+        match *failure {
+            PlacementFailure::Refused(problem) => CallError::Refused(problem),
+            PlacementFailure::GaveUp { last, .. } => CallError::Unavailable(last),
+            PlacementFailure::Unresolved { key, last, .. } => {
+                CallError::Unknown { key: Some(key), last }
+            }
+            PlacementFailure::Invalid(reason) => CallError::Invalid(reason),
+        }
+    }
 }
 
 /// The parts of a placement that its retries and its void depend on.
@@ -140,8 +65,6 @@ pub struct PlaceCall<'a> {
     pub key_was_used: bool,
     /// Whether a refusal must rule out the attempts of an earlier call too, by a void.
     pub settles_key: bool,
-    /// Whether an ended hold that the void finds is a refusal, instead of [`Placing::GaveUp`].
-    pub shows_ended_hold: bool,
     pub is_cart: bool,
     /// Whether the placement also sells its hold, so that `hold-confirmed` is its replay.
     pub confirms: bool,
@@ -149,20 +72,14 @@ pub struct PlaceCall<'a> {
     pub is_paid: bool,
 }
 
-impl<'a> PlaceCall<'a> {
-    pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
-        let buyer = new.buyer.as_deref();
-        let region = new.region.as_deref();
-        PlaceCall { item: Some(item), buyer, region, key, ..PlaceCall::default() }
-    }
-
+impl PlaceCall<'_> {
     /// Returns the subject of the placement with this body, unless the body cannot be sent.
     pub(super) fn subject(self, body: &impl Serialize) -> Option<String> {
         Some(subject_of_placement(self.item, &to_json(body).ok()?))
     }
 }
 
-/// A hold as the node sent it, including the members and states that [`Hold`] lacks.
+/// A hold as the node sent it.
 #[derive(Clone)]
 #[doc(hidden)]
 pub struct RawHold {
@@ -191,25 +108,6 @@ impl RawHold {
         };
         parsed.map_err(|e| format!("the answer is not a hold: {e}"))
     }
-
-    fn hold(&self) -> Result<Hold, String> {
-        self.parse().map_err(|reason| match self.waiting().map(|hold| hold.id) {
-            Some(id) => {
-                format!("the key made {id}, which is waiting: release it to leave the list")
-            }
-            None => reason,
-        })
-    }
-
-    pub fn into_placing(self) -> Placing {
-        let replayed = self.replayed;
-        self.hold().map_or_else(Placing::Invalid, |hold| Placing::Placed { hold, replayed })
-    }
-
-    pub fn into_changed(self) -> Changed {
-        let replayed = self.replayed;
-        self.hold().map_or_else(Changed::Invalid, |hold| Changed::Done { hold, replayed })
-    }
 }
 
 #[derive(Serialize)]
@@ -234,47 +132,20 @@ pub(super) struct PlacementAnswer {
 }
 
 impl Client {
-    /// Places a hold under `key`. Retries with the same key, and voids it before giving up on an
-    /// unanswered attempt. The whole call ends by `deadline`, plus the transit time of the last
-    /// response.
-    ///
-    /// New code uses [`Client::reserve`].
-    pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
-        let placed = self.place_raw(PlaceCall::new(item, new, key), new, deadline).await;
-        placed.map_or_else(|failed| *failed, RawHold::into_placing)
-    }
-
-    /// Places a hold under a key that an earlier call may have left unresolved.
-    ///
-    /// Voids the key before returning [`Placing::GaveUp`], even if no attempt of this call took
-    /// effect. A refusal covers only this call: an earlier call's attempt can still arrive until
-    /// the key is void.
-    ///
-    /// New code uses [`Client::reserve`].
-    pub async fn place_again(
-        &self,
-        item: &str,
-        new: &NewHold,
-        key: &str,
-        deadline: Instant,
-    ) -> Placing {
-        let call = PlaceCall { key_was_used: true, ..PlaceCall::new(item, new, key) };
-        let placed = self.place_raw(call, new, deadline).await;
-        placed.map_or_else(|failed| *failed, RawHold::into_placing)
-    }
-
-    /// Runs any placement. Returns the key's live hold, or any outcome but [`Placing::Placed`].
+    /// Runs any placement, and returns the key's live hold. It retries with the same key, and voids
+    /// it before giving up on an unanswered attempt. The whole call ends by `deadline`, plus the
+    /// transit time of the last response.
     #[doc(hidden)]
     pub async fn place_raw(
         &self,
         call: PlaceCall<'_>,
         body: &impl Serialize,
         deadline: Instant,
-    ) -> Result<RawHold, Box<Placing>> {
+    ) -> Result<RawHold, Box<PlacementFailure>> {
         let PlaceCall { key, key_was_used, .. } = call;
         let PlacementAnswer { result, unanswered } =
             self.send_placement(call, body, deadline).await;
-        let gave_up = |last| Placing::GaveUp { key: key.to_owned(), last };
+        let gave_up = |last| PlacementFailure::GaveUp { key: key.to_owned(), last };
         let (last, voided) = match result {
             Ok(hold) => return Ok(hold),
             Err(CallError::Refused(problem)) => {
@@ -289,15 +160,17 @@ impl Client {
                 let is_limit = problem.status == 429 && problem.nothing_taken_yet();
                 let is_in_doubt = unanswered || call.settles_key || (key_was_used && is_limit);
                 if !is_in_doubt || settles_placement(&problem) || planted(FORGETS_DOUBT) {
-                    return Err(Box::new(Placing::Refused(problem)));
+                    return Err(Box::new(PlacementFailure::Refused(problem)));
                 }
-                (problem.to_string(), Placing::Refused(problem))
+                (problem.to_string(), PlacementFailure::Refused(problem))
             }
             Err(CallError::Unavailable(last)) if !key_was_used => return Err(gave_up(last).into()),
             Err(CallError::Unavailable(last) | CallError::Unknown { last, .. }) => {
                 (last.clone(), gave_up(last))
             }
-            Err(CallError::Invalid(reason)) => return Err(Box::new(Placing::Invalid(reason))),
+            Err(CallError::Invalid(reason)) => {
+                return Err(Box::new(PlacementFailure::Invalid(reason)));
+            }
         };
         let subject = call.subject(body);
         Box::pin(self.resolve(call, subject, deadline, unanswered, last, voided)).await
@@ -354,70 +227,41 @@ impl Client {
         deadline: Instant,
         by_this_call: bool,
         last: String,
-        voided: Placing,
-    ) -> Result<RawHold, Box<Placing>> {
+        voided: PlacementFailure,
+    ) -> Result<RawHold, Box<PlacementFailure>> {
         let key = call.key;
         let failed = match self.send_void(call, subject, false, deadline).await {
             Ok(None) => with_key_voided(voided),
             Ok(Some(hold)) => {
-                let id = hold["id"].as_str().unwrap_or_default();
                 if let Some(live) = self.live_hold(&hold, call.is_cart, deadline).await {
                     return Ok(live);
                 }
                 // The refusal of a line is the reason that its cart has ended.
-                let lost_line =
-                    matches!(&voided, Placing::Refused(why) if why.members.contains_key("line"));
-                if call.shows_ended_hold && !(lost_line && hold["state"] == "released") {
-                    return Err(Box::new(Placing::Refused(ended(&hold))));
+                let lost_line = matches!(&voided, PlacementFailure::Refused(why) if why.members.contains_key("line"));
+                if lost_line && hold["state"] == "released" {
+                    voided
+                } else {
+                    PlacementFailure::Refused(ended(&hold))
                 }
-                if lost_line {
-                    return Err(Box::new(voided));
-                }
-                let last = format!("{last}; the key had made {id}, which has ended");
-                Placing::GaveUp { key: key.to_owned(), last }
             }
             // The caller also used the key for another operation. As a placing key it is void now.
             Err(CallError::Refused(problem)) if problem.slug == "idempotency-key-reused" => {
                 with_key_voided(voided)
             }
             Err(CallError::Refused(problem)) if settles_placement(&problem) => {
-                Placing::Refused(problem)
+                PlacementFailure::Refused(problem)
             }
             Err(e) => {
                 // After an earlier call's attempt, placement and void fail alike: report it once.
                 let last =
                     if by_this_call { format!("{last}; and the void failed: {e}") } else { last };
-                Placing::Unresolved { key: key.to_owned(), by_this_call, last }
+                PlacementFailure::Unresolved { key: key.to_owned(), by_this_call, last }
             }
         };
         Err(Box::new(failed))
     }
 
-    /// Voids a placement key permanently, retrying until the deadline. A void neither stops nor
-    /// undoes a [`Client::change`].
-    ///
-    /// New code uses [`Client::void_key`].
-    ///
-    /// # Errors
-    ///
-    /// After `Unavailable` or `Unknown`, the key may still create a hold. The error is `Refused`
-    /// with the reason `not-a-placing-key` if another operation used the key, and `Invalid` with
-    /// the hold's id if the key made a hold that is still waiting.
-    pub async fn void(
-        &self,
-        item: &str,
-        buyer: Option<&str>,
-        region: Option<&str>,
-        key: &str,
-        deadline: Instant,
-    ) -> Result<Voiding, CallError> {
-        let Some(hold) = self.void_raw(Some(item), buyer, region, key, deadline).await? else {
-            return Ok(Voiding::Voided);
-        };
-        RawHold::found(&hold).hold().map(Voiding::Made).map_err(CallError::Invalid)
-    }
-
-    /// As [`Client::void`], and returns the key's hold as the node sent it. An order has no item.
+    /// Voids a placement's key, and returns its hold as the node sent it. An order has no item.
     #[doc(hidden)]
     pub async fn void_raw(
         &self,
@@ -473,9 +317,9 @@ pub(super) fn ended(hold: &Value) -> Problem {
     Problem::from_members(status, members.collect(), None)
 }
 
-fn with_key_voided(outcome: Placing) -> Placing {
-    let Placing::Refused(problem) = outcome else { return outcome };
-    Placing::Refused(problem.with_key_voided())
+fn with_key_voided(outcome: PlacementFailure) -> PlacementFailure {
+    let PlacementFailure::Refused(problem) = outcome else { return outcome };
+    PlacementFailure::Refused(problem.with_key_voided())
 }
 
 fn read_void(answer: &Incoming) -> Result<Option<Value>, CallError> {

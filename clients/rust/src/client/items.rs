@@ -61,11 +61,11 @@ pub struct ItemDefinition {
     /// retention. Unlike the fields above, it is kept when absent; 0 removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
-    /// False if the units never ship, as for a ticket. Kept when absent. Needs schema version 8.
+    /// False if the units never ship, as for a ticket. Kept when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ships: Option<bool>,
     /// Keeps all regions on the item's home shard, so that orders treat its lines like any other.
-    /// Kept when absent. Needs schema version 10.
+    /// Kept when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_regions: Option<bool>,
 }

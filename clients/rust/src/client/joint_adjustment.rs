@@ -65,7 +65,7 @@ pub struct ItemDelta {
     /// Whether a removal takes only units that are available and on the shelf; true when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only_free: Option<bool>,
-    /// The region whose quota rises with the total. Needs schema version 11.
+    /// The region whose quota rises with the total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// Whether the floor of `region` rises over the added units.

@@ -2,7 +2,7 @@
 //! reaches all its lines.
 
 use super::changes::{final_or_unknown, invalid};
-use super::{CallError, ChangeCall, Client, Reservation, ReturnOrder, Step};
+use super::{CallError, ChangeCall, Client, Reservation, ReturnOrder};
 use crate::runtime::Instant;
 
 /// The options of [`Client::confirm`]. The default sells everything that is held.
@@ -40,7 +40,7 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
-        self.apply(id, ChangeCall::of_step(&Step::Extend { ttl_ms }, None, key), deadline).await
+        self.apply(id, ChangeCall::of_extension(ttl_ms, key), deadline).await
     }
 
     /// Sells held units. [`Client::checkout`] does this together with the payment.
@@ -55,9 +55,7 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
-        let ConfirmOptions { quantity, units, reacquire, reference } = options.clone();
-        let step = Step::Confirm { quantity, reacquire, reference };
-        self.apply(id, ChangeCall::of_step(&step, units.as_deref(), key), deadline).await
+        self.apply(id, ChangeCall::of_confirm(options, key), deadline).await
     }
 
     /// Frees unsold units, or leaves a waiting list. No confirm succeeds afterwards.
@@ -72,8 +70,7 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
-        let step = Step::Release { reason: reason.map(str::to_owned) };
-        self.apply(id, ChangeCall::of_step(&step, None, key), deadline).await
+        self.apply(id, ChangeCall::of_release(reason, key), deadline).await
     }
 
     /// Reports that a whole sale has shipped, with its lines and parts. It is safe to repeat.
@@ -87,7 +84,7 @@ impl Client {
     }
 
     /// Ships an order as it was read for packing, so that no later line ships. Pass the same
-    /// `order` in a repeat. Needs schema version 8.
+    /// `order` in a repeat.
     ///
     /// # Errors
     ///

@@ -39,7 +39,6 @@ mod lookup;
 mod movements;
 mod order_book;
 mod order_change;
-mod orders;
 mod pacing;
 mod paid;
 mod pool;
@@ -52,13 +51,13 @@ mod reservation;
 mod retry;
 mod returned;
 mod sections;
+mod selection;
 mod slots;
 mod stalls;
 mod stock;
 mod stock_batch;
 mod transport;
 mod urgency;
-mod waiting;
 mod watch;
 
 use std::sync::Arc;
@@ -82,20 +81,18 @@ pub use credentials::Credentials;
 pub use download::Download;
 pub use encoding::path_segment;
 pub use events::{Event, EventPage, EventQuery, Events};
-pub use holds::{Changed, Placing, Step, Voiding};
 #[doc(hidden)]
-pub use holds::{PlaceCall, RawHold};
+pub use holds::{PlaceCall, PlacementFailure, RawHold};
 pub use items::{BundlePart, DrawSource, ItemDefinition, ItemInfo, WaitingList};
 pub use joint_adjustment::{AdjustedItem, AdjustedTogether, ItemDelta, JointAdjustment};
 pub use lifecycle::ConfirmOptions;
 pub use listing::Listing;
-pub use lookup::{HoldFilter, ListedHold};
+pub use lookup::HoldFilter;
 pub use movements::{Movement, MovementPage, StockCause};
 pub use order_book::OrderRules;
 #[doc(hidden)]
 pub use order_book::PAGE_ORDERS_MAX;
 pub use order_change::{LineReturn, OrderChange};
-pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, SoldUnits};
 pub use problem::{Problem, WAS_REMOVED};
 pub use purchase::{Purchase, PurchaseLine};
 pub use receipts::KeyReceipt;
@@ -103,12 +100,12 @@ pub use reservation::{Reservation, ReservationState, UndeliverableUnits};
 #[doc(hidden)]
 pub use returned::{is_cart, is_exchanged, is_restored_alone};
 pub use sections::{RowPlace, Section, SectionRow, UnitState};
+pub use selection::{Selection, SoldUnits};
 pub use stock::{Counted, StockReport};
 pub use stock_batch::{StockChange, StockChanged};
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
-pub use waiting::{Joining, WaitingHold};
 
-pub use crate::api::{Hold, HoldState, ItemAdjustment, PlaceHold as NewHold, StockRow};
+pub use crate::api::{HoldState, ItemAdjustment, StockRow};
 
 use crate::runtime::{Instant, now};
 use addresses::NodeAddresses;

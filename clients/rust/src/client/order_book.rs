@@ -23,7 +23,7 @@ pub struct OrderRules {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
     /// The longest time for which an order keeps its units while its payment is open, in ms. It
-    /// overrides every `max_lifetime_ms`; 0 removes it. Needs schema version 8.
+    /// overrides every `max_lifetime_ms`; 0 removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_for_payment_ms: Option<u64>,
 }

@@ -96,7 +96,7 @@ impl LineReturn {
 
 impl Client {
     /// Changes a paid order wholly or not at all, once for each `key`. The order keeps its id.
-    /// Needs schema version 8 and a `--shop` cluster.
+    /// A cluster with homes by item refuses it.
     ///
     /// # Errors
     ///

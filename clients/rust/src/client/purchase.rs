@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::encoding::is_default;
-use super::{CallError, Client, PlaceCall, Placing, Reservation, Selection, SoldUnits};
+use super::{CallError, Client, PlaceCall, Reservation, Selection, SoldUnits};
 use crate::runtime::Instant;
 
 /// The units that a buyer asks for: a hold on one item, or an order of several lines.
@@ -139,7 +139,6 @@ impl Purchase {
             // A waiting hold is polled with its key.
             key_was_used: self.again || self.wait_ms.is_some(),
             settles_key: self.again,
-            shows_ended_hold: true,
             is_cart: !self.lines.is_empty(),
             confirms: self.confirm,
             is_paid: false,
@@ -200,17 +199,6 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
-        let placed = self.place_raw(purchase.call(key), purchase, deadline).await;
-        placed
-            .map_err(|failed| match *failed {
-                Placing::Refused(problem) => CallError::Refused(problem),
-                Placing::GaveUp { last, .. } => CallError::Unavailable(last),
-                Placing::Unresolved { key, last, .. } => {
-                    CallError::Unknown { key: Some(key), last }
-                }
-                Placing::Invalid(reason) => CallError::Invalid(reason),
-                Placing::Placed { .. } => unreachable!("a placed hold is no failure"),
-            })?
-            .into_reservation()
+        self.place_raw(purchase.call(key), purchase, deadline).await?.into_reservation()
     }
 }

@@ -156,7 +156,7 @@ impl Client {
         self.listing("/v1/stock", &filters, "items", serde_json::from_value)
     }
 
-    /// Records a count or an allowance under `key`. Needs schema version 6.
+    /// Records a count or an allowance under `key`.
     ///
     /// Read `row` with [`Client::stock`] before the units are counted: a later row can oversell.
     ///

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_client::{HoldOrder, Selection};
+use holdfast_client::{Purchase, Selection};
 use holdfast_server::runtime::{now, sleep};
 use serde_json::Value;
 
@@ -18,7 +18,6 @@ use crate::bench::readout::Readout;
 use crate::bench::testbed::Testbed;
 use crate::bench::verdict::require_no_faults;
 use crate::bench::{Bench, Workload};
-use crate::hold::placed;
 use crate::json::JsonFields;
 use crate::output::format::millis;
 use crate::{CliError, GlobalArgs, audit};
@@ -45,13 +44,14 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
         let seat = seat_id(number * SEATS / buyers, SEATS);
         let buyer = format!("b{number}");
         let hall = |at| item_name(&first, (number + at) % items);
-        let add_line = |cart: HoldOrder, at| cart.with_line(hall(at), Selection::named([&seat]));
-        let order = (1..items).fold(HoldOrder::new(Selection::named([&seat]), &buyer), add_line);
+        let add_line = |cart: Purchase, at| cart.with_line(hall(at), Selection::named([&seat]));
+        let order =
+            (1..items).fold(Purchase::of(hall(0), Selection::named([&seat]), &buyer), add_line);
         let begun = now();
-        let (placing, _) = client.place_order(&hall(0), &order, &buyer, client.deadline()).await;
+        let placed = client.reserve(&order, &buyer, client.deadline()).await;
         let took = now() - begun;
-        match placed(placing) {
-            Ok((hold, _)) => confirm(&client, &hold.id).await.map(|()| (took, Some((seat, buyer)))),
+        match placed.map_err(CliError::from) {
+            Ok(hold) => confirm(&client, &hold.id).await.map(|()| (took, Some((seat, buyer)))),
             // The retry of a refused cart finds that cart released.
             Err(CliError::Refused(problem))
                 if matches!(&*problem.slug, "units-taken" | "hold-released") =>

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::api::{self, ProblemKind};
 use crate::client::{
-    Changed, ClientConfig, Credentials, HoldOrder, NewHold, Outgoing, Placing, Selection, Step,
-    Transport,
+    CallError, ClientConfig, Credentials, Outgoing, Purchase, Reservation, Selection, Transport,
 };
 
 const BATCH: &str = "/v1/holds:batch";
@@ -57,7 +56,7 @@ fn keys_of(request: &Outgoing) -> Vec<String> {
     }
     let mut batch: Value = serde_json::from_slice(&request.body).unwrap();
     for operation in batch["operations"].as_array_mut().unwrap() {
-        // The released type has no carts.
+        // `api::Batch` has no carts.
         operation.as_object_mut().unwrap().remove("lines");
     }
     let batch: api::Batch = serde_json::from_value(batch).unwrap();
@@ -114,18 +113,20 @@ fn busy_client(batch_result: Option<Result<Incoming, Failure>>) -> (Client, Arc<
     (client, node)
 }
 
-async fn place(client: &Client, key: &str) -> Placing {
-    client.place("x", &NewHold::new(1, "ann"), key, client.deadline()).await
+async fn place(client: &Client, key: &str) -> Result<Reservation, CallError> {
+    client.reserve(&Purchase::of("x", Selection::any(1), "ann"), key, client.deadline()).await
 }
 
 /// Places concurrently. Returns each hold's id or problem's slug.
 async fn place_all(client: &Client, keys: &[&str]) -> Vec<String> {
-    let summary = |placing| match placing {
-        Placing::Placed { hold, replayed } => hold.id + if replayed { " again" } else { "" },
-        Placing::Refused(problem) => problem.slug,
-        Placing::GaveUp { last, .. }
-        | Placing::Unresolved { last, .. }
-        | Placing::Invalid(last) => last,
+    let summary = |placing: Result<Reservation, CallError>| match placing {
+        Ok(hold) => hold.id + if hold.replayed { " again" } else { "" },
+        Err(CallError::Refused(problem)) => problem.slug,
+        Err(
+            CallError::Unavailable(last)
+            | CallError::Unknown { last, .. }
+            | CallError::Invalid(last),
+        ) => last,
     };
     join_all(keys.iter().map(|key| place(client, key).map(summary))).await
 }
@@ -146,7 +147,7 @@ async fn concurrent_calls_share_a_request_and_get_their_own_results() {
 #[tokio::test]
 async fn lone_call_is_sent_in_its_first_poll() {
     let (client, node) = busy_client(None);
-    place(&client, "a").await;
+    place(&client, "a").await.unwrap();
     assert!(place(&client, "b").now_or_never().is_none());
     assert_eq!(node.keys_sent_to("/holds"), [["a"], ["b"]]);
 }
@@ -163,7 +164,7 @@ async fn result_of_a_batch_carries_retry_after_and_the_leader() {
     let (client, _) = busy_client(None);
     client.shared.addresses.learn_nodes([(2, "b:2".to_owned())]);
     let (short, _) = tokio::join!(place(&client, "short"), place(&client, "a"));
-    assert!(matches!(short, Placing::Refused(Problem { retry_after_s: Some(1), .. })));
+    assert!(matches!(short, Err(CallError::Refused(Problem { retry_after_s: Some(1), .. }))));
     assert_eq!(client.shared.addresses.first(Some("x")), "https://b:2");
 }
 
@@ -212,15 +213,15 @@ async fn cancelled_call_is_not_sent_and_its_batch_goes_on() {
 #[tokio::test]
 async fn short_deadlines_and_urgent_calls_get_their_own_batches() {
     let (client, node) = busy_client(None);
-    let (new, step) = (NewHold::new(1, "ann"), Step::Release { reason: None });
-    let hurried = |key, ms| client.place("x", &new, key, now() + Duration::from_millis(ms));
-    let release = |key| client.change("hld_1", &step, key, client.deadline());
+    let new = Purchase::of("x", Selection::any(1), "ann");
+    let hurried = |key, ms| client.reserve(&new, key, now() + Duration::from_millis(ms));
+    let release = |key| client.release("hld_1", None, key, client.deadline());
     let (_, _, released) = tokio::join!(
         place_all(&client, &["a", "b"]),
         join_all([hurried("c", 21_500), hurried("d", 21_000)]),
         join_all(["e", "f"].map(release)),
     );
-    assert!(released.iter().all(|changed| matches!(changed, Changed::Done { .. })));
+    assert!(released.iter().all(Result::is_ok));
     assert_eq!(node.keys_sent_to(""), [["a", "b"], ["c", "d"], ["e", "f"]]);
     let sent_ms = node.requests.lock()[1].headers[api::HEADER_DEADLINE].clone();
     assert!(sent_ms.to_str().unwrap().parse::<u64>().unwrap() <= 20_000);
@@ -229,14 +230,14 @@ async fn short_deadlines_and_urgent_calls_get_their_own_batches() {
 #[tokio::test]
 async fn carts_share_a_batch_of_their_own_and_a_refused_line_is_not_repeated() {
     let (client, node) = busy_client(None);
-    let cart = HoldOrder::new(Selection::any(1), "ann").with_line("y", Selection::any(1));
-    let order = |key| client.place_order("x", &cart, key, client.deadline());
+    let cart = Purchase::of("x", Selection::any(1), "ann").with_line("y", Selection::any(1));
+    let order = |key| client.reserve(&cart, key, client.deadline());
     let (_, carts) =
         tokio::join!(place_all(&client, &["a", "b"]), join_all(["c", "line", "bad"].map(order)));
     assert_eq!(node.keys_sent_to(BATCH), [&["a", "b"][..], &["c", "line", "bad"]]);
     assert_eq!(node.keys_sent_to("/holds"), [["bad"]], "as an older node would refuse it");
-    assert!(matches!(&carts[0].0, Placing::Placed { hold, .. } if hold.id == "c"));
-    assert!(matches!(&carts[1].0, Placing::Refused(why) if why.members["line"] == 0));
+    assert!(matches!(&carts[0], Ok(hold) if hold.id == "c"));
+    assert!(matches!(&carts[1], Err(CallError::Refused(why)) if why.members["line"] == 0));
 }
 
 #[tokio::test]

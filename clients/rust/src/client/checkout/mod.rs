@@ -51,7 +51,7 @@ impl Checkout {
     }
 
     /// Gives the buyer of an order this long to pay, at most 60 days. Zero means until the order's
-    /// own deadline. Needs schema version 8.
+    /// own deadline.
     ///
     /// The time begins with the first such call, which also takes an expired order's units again.
     /// Until it is over, an unpaid checkout is `Pending`, even if the order expires.
@@ -261,8 +261,9 @@ impl Client {
     ) -> Result<CheckoutStep, CallError> {
         let key = format!("{id}-release");
         let is_final = !checkout.is_order();
-        let release =
-            |is_final| self.run_change(id, ChangeCall::of_release(is_final, &key), self.deadline());
+        let release = |is_final| {
+            self.run_change(id, ChangeCall::of_last_release(is_final, &key), self.deadline())
+        };
         let mut released = release(is_final).await;
         if is_final && released.as_ref().is_err_and(|error| lacks(error, "final")) {
             released = release(false).await;
