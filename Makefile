@@ -36,7 +36,7 @@ build: ## build the release binary
 	$(CARGO) build --release --workspace
 
 demo: ## start three nodes on this machine and run a small sale; ARGS="…" is passed on
-	$(CARGO) run -- demo --shop $(ARGS)
+	$(CARGO) run -- demo $(ARGS)
 
 bench: ## measure this machine with the load generator; ARGS="…" is passed on
 	$(CARGO) run --release -- bench $(ARGS)
@@ -108,7 +108,7 @@ GAP_FAULTS = transfer drain kill-leader pause-leader part-follower part-leader b
 	disk-full clock-jump-leader wipe new-address kill-all
 
 gaps: $(if $(BINARY),,build) ## measure the gaps in sales of docs/operating/failures.md, in seven minutes
-	"$(PACKED)-jepsen" run --profile thin --shop --seed 1 --seconds 360 --no-skips --no-overlap \
+	"$(PACKED)-jepsen" run --profile thin --seed 1 --seconds 360 --no-skips --no-overlap \
 		$(addprefix --faults=,$(GAP_FAULTS)) $(ARGS)
 
 porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.26 and its module proxy
@@ -304,7 +304,7 @@ released-source:
 		git archive $(RELEASED) | tar -x -C target/released/source && \
 		echo $(RELEASED) >target/released/commit; }
 
-RELEASED_TEST = $(LIMITED_TEST) --workspace --features holdfast/drills --test cluster -- --ignored released::
+RELEASED_TEST = $(LIMITED_TEST) --workspace --features holdfast/drills --test cluster -- --ignored
 
 # The release shares the compiled dependencies. Its own packages have today's names, and today's
 # version until that is raised, so another profile keeps their files apart. Its programs go to a

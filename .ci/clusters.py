@@ -59,12 +59,12 @@ def start_cluster(
 
 @pytest.fixture(scope="module")
 def nodes(start_cluster: Callable[..., list[str]]) -> list[str]:
-    """A cluster without `--shop`, whose carts and orders cross shards."""
+    """A cluster with homes by item, whose carts and orders cross shards."""
     return start_cluster(shards=4)
 
 
 @pytest.fixture(scope="session")
 def shop_node(binary: Path) -> Iterator[list[str]]:
-    """The URL of a single node with `--shop`. Give each test its own tenant."""
+    """The URL of a shop of one node. Give each test its own tenant."""
     with dev_node(binary, "--shop", *(f"--set={key}" for key in SLOW_DISK)) as url:
         yield [url]

@@ -197,10 +197,6 @@ _MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
 _LASTING = (404, 409, 410, 413, 422)
 _ENDED = ("hold-expired", "hold-released", "hold-returned")
 _PAY_WITHIN_MS_MAX = 60 * 86_400_000
-_NEEDS_UPGRADE = (
-    "`pay_within_ms` needs schema version 8: upgrade every node and run "
-    "`holdfast cluster upgrade`, or repeat the checkout without it"
-)
 _FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway"
 _FLAG_DEFAULTS = {
     "restock": True,
@@ -845,12 +841,6 @@ class _Attempt:
         """Returns whether the cluster's record of the key keeps every copy from acting."""
         return self.slug in _KEY_IS_USED or self.body.get("final") is True
 
-    def lacks(self, member: str) -> bool:
-        """Returns whether the node, or the cluster's schema, is too old for a valid member."""
-        errors = self.body.get("errors", ()) if self.slug == "validation" else ()
-        is_unknown = any(it["field"] == member for it in errors)
-        return self.body.get("reason") == "schema-version" or is_unknown
-
     def lacks_token(self) -> bool:
         """Returns whether a node lacks the token. One that has lost its disk lacks every token."""
         return self.slug == "unauthenticated" and self.body.get("reason") == "unknown"
@@ -1465,7 +1455,7 @@ def _flag(name: str, value: object) -> bool:
 
 
 def _flags(prefix: str = "", /, **flags: object) -> Json:
-    """Returns the flags that differ from their defaults. An older node may not know the others."""
+    """Returns the flags that differ from their defaults."""
     return {k: v for k, v in flags.items() if _flag(prefix + k, v) != _FLAG_DEFAULTS[k]}
 
 
@@ -1906,7 +1896,7 @@ class _BaseClient(ABC):
             path, operation = "/v1/orders", {"op": "order", "key": key} | body
         else:
             path = f"{_item_path(scope['item'])}/holds"
-            # An older node refuses a cart in a batch.
+            # A cart would delay the other calls of its batch.
             operation = None if is_cart else {"op": "place", "key": key} | scope | body
         call = _Call("POST", path, body, _check_header("key", key), names=placement.items())
         if placement.is_paid or "confirm" in terms:
@@ -2115,7 +2105,7 @@ class _BaseClient(ABC):
 
         A return is like `{"item": "cap", "quantity": 1}`, or names a line's id in `hold`. It takes
         `units`, `after_shipment` and `restock`, as `return_units` does. `lines` are those of
-        `place_order`. The order keeps its id. Needs `--shop`.
+        `place_order`. The order keeps its id.
 
         `Refused` is final for the key, so a surcharge can be paid back. An outage, a pause or a
         bad token is `Unknown`: repeat the call unchanged.
@@ -2261,15 +2251,13 @@ class _BaseClient(ABC):
         # A 404 with `line` is about that line's item, which may yet be created.
         storable = _LASTING if "line" in last.body else (409, 410, 422)
         if doubt and last.body.get("status") in storable and not last.ends_key():
-            repeat, _ = await self._call(call.made_final(), deadline)
-            # An older cluster stores no refusal, so the outcome stays unknown.
-            last = last if repeat.lacks("final") else repeat
+            last, _ = await self._call(call.made_final(), deadline)
         return last, doubt
 
     async def adjust_together(
         self, changes: Sequence[Delta], *, key: str, reason: str, again: bool = False
     ) -> AdjustedTogether | Refused | Unknown:
-        """Changes the totals of up to 250 different items, all or none. Needs `--shop`."""
+        """Changes the totals of up to 250 different items, all or none."""
         body = {"reason": _text("reason", reason), "changes": _each("changes", changes, _delta)}
         call = _Call("POST", "/v1/adjustments", body, _check_header("key", key))
         last, doubt = await self._decide(call, again, time.monotonic() + self._timeout)
@@ -2323,7 +2311,7 @@ class _BaseClient(ABC):
         deadline = time.monotonic() + self._timeout
         for at, call in enumerate(group):
             if whole.kind == "refused":
-                # An older node lacks the route, and a body limit may let single calls pass.
+                # A body limit may let single calls pass.
                 last, deadline = _UNSENT, time.monotonic() + self._timeout
             else:
                 last = _batch_result(call.alone(), whole, at, "item")
@@ -2977,8 +2965,6 @@ class _Checkout:
         last, doubt = await self._place()
         if last.kind == "ok":
             return await self._after_placed(_hold(last.body))
-        if "pay_within_ms" in self.placement.terms and last.lacks("pay_within_ms"):
-            return Pending("cluster-refused", _NEEDS_UPGRADE)
         refused, hold = last.refusal(), last.body.get("hold")
         if hold and refused.reason == "hold-confirmed":
             return await self._sold(hold)
@@ -2998,18 +2984,13 @@ class _Checkout:
     async def _place(self) -> tuple[_Attempt, bool]:
         placement = replace(self.placement, is_paid=self.is_paid)
         if self.is_paid and self._is_order:
-            late = replace(placement, terms=placement.terms | {"reacquire": True})
-            last, doubt = await self.client._send_placement(late, self._deadline())
-            if not last.lacks("reacquire"):
-                return last, doubt
+            placement = replace(placement, terms=placement.terms | {"reacquire": True})
         return await self.client._send_placement(placement, self._deadline())
 
     async def _end_key(self, call: _Call) -> tuple[_Attempt, bool]:
         """Sends a void or a release that is remembered like a sale, as an order's always is."""
         if not self._is_order:
-            last, doubt = await self.client._call(call.made_final(), self._deadline())
-            if not last.lacks("final"):
-                return last, doubt
+            call = call.made_final()
         return await self.client._call(call, self._deadline())
 
     async def _void(self, last: _Attempt) -> Sold | NotSold | Pending:

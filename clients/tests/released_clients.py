@@ -48,7 +48,7 @@ def late_callbacks(urls, language, founding):
     yield
 
 
-@pytest.mark.parametrize("founding", ["--shop", "--shards=4"])
+@pytest.mark.parametrize("founding", ["--shop", "--homes=item"])
 def test_released_checkouts_get_one_verdict(binary, tmp_path, founding):
     with AgeingNode(binary, tmp_path) as node:
         node.found(founding)

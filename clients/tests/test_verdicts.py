@@ -107,7 +107,7 @@ def refunded_single_holds(urls, language):
     all_are_refunded(paid=True)
 
 
-@pytest.mark.parametrize("founding", ["--shop", "--shards=4"])
+@pytest.mark.parametrize("founding", ["--shop", "--homes=item"])
 def test_payments_of_two_weeks_get_one_verdict_while_the_job_runs(binary, tmp_path, founding):
     stories = [pages_and_transfers, refunded_single_holds]
     stories += [units_held_for_a_transfer] if founding == "--shop" else []
@@ -270,32 +270,6 @@ def test_forgotten_line_does_not_count_as_returned(shop_node, language):
     with ForgottenLine(shop.node, ["as-released"]) as proxy:
         results = shop.run(language, [proxy.url], [call("confirm", cart.id, key="confirm")])
     assert verdicts(results) == ["done"]
-
-
-def sell_below_version_8(urls, language):
-    """Checks that no new member costs a key, also after an unanswered attempt."""
-    shop = Shop(urls, 4)
-    Shop(urls, 0, "y", shop.tenant)
-    expire(shop, "late", ORDER)
-    faults = {"script": ["break", "pass"]}
-    page = checkout("page", ORDER, **PAGE, first_try=True)
-    [pending] = check(shop, language, [(page, "pending cluster-refused")], **faults)
-    assert "holdfast cluster upgrade" in pending["detail"]
-    check(shop, language, [(checkout("new", ORDER, paid=True), "sold")], **faults)
-    cases = [
-        (checkout("page", ORDER), "sold charge"),
-        (checkout("late", ORDER, paid=True), "sold"),
-        (checkout("declined", HOLD, charge=False), "not-sold declined charge refund"),
-        (checkout("refused", HOLD | {"item": "y"}), "not-sold sold-out refund"),
-    ]
-    check(shop, language, cases)
-    assert removals(shop, language, again=True) == ["unknown"] * 3
-
-
-def test_clients_sell_before_the_schema_is_raised(start_cluster):
-    nodes = start_cluster("node.schema_max=7", shards=1)
-    for language in DRIVERS:
-        sell_below_version_8(nodes, language)
 
 
 def blocks_of(page):

@@ -765,9 +765,6 @@ const ENDED = ["hold-expired", "hold-released", "hold-returned"];
 /** After these refusals, the key's payment may belong to a sale, perhaps one with other terms. */
 const MAY_HAVE_SALE = ["idempotency-key-reused", "hold-confirmed", "hold-expired"];
 const PAY_WITHIN_MS_MAX = 60 * 86_400_000;
-const NEEDS_UPGRADE =
-  "`pay_within_ms` needs schema version 8: upgrade every node and run " +
-  "`holdfast cluster upgrade`, or repeat the checkout without it";
 /** Error codes which prove that no request was sent. */
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 /** So does any error of these system calls. */
@@ -1099,12 +1096,6 @@ function endsKey({ slug, body }: Attempt): boolean {
   return KEY_IS_USED.includes(slug) || body.final === true;
 }
 
-/** Returns whether the node, or the cluster's schema, is too old for a valid member. */
-function lacks({ body }: Attempt, name: string): boolean {
-  const errors: unknown[] = Array.isArray(body.errors) ? body.errors : [];
-  return body.reason === "schema-version" || errors.some((it) => asObject(it)?.field === name);
-}
-
 /** Returns the call with `final`, which makes the cluster remember a no under its key. */
 function madeFinal(call: Call): Call {
   return { ...call, body: { ...call.body, final: true } };
@@ -1276,7 +1267,7 @@ function holdPlacement(item: string, options: PlaceOptions, waitMs?: number): Pl
   if (waitMs !== undefined) body.wait_ms = waitMs;
   const path = itemPath(item, "/holds");
   const scope = { item: checkId("item", item), buyer: body.buyer, region: body.region };
-  // An older node refuses a cart in a batch.
+  // A cart would delay the other calls of its batch.
   const operation = isCart ? undefined : { op: "place", item: scope.item };
   return { method: "POST", path, body, key: checkHeader("key", options.key), scope, operation };
 }
@@ -1332,7 +1323,7 @@ function soldUnits(name: string, value: unknown, owners = ["hold"]): Json {
   throw new TypeError(`${name} must have ${owner} and either "quantity" or "units"`);
 }
 
-/** Returns the flags that differ from their defaults. An older node may not know the others. */
+/** Returns the flags that differ from their defaults. */
 function changedFlags(given: Json, defaults: Record<string, boolean>, prefix = ""): Json {
   const flags = Object.entries(defaults).filter(([name, usual]) => {
     return given[name] !== undefined && checkFlag(prefix + name, given[name]) !== usual;
@@ -2291,7 +2282,7 @@ export class Client {
   }
 
   /**
-   * Takes back units of a paid order and sells it further lines, all or none. Needs `--shop`.
+   * Takes back units of a paid order and sells it further lines, all or none.
    *
    * `refused` is final for the key, so a surcharge can be paid back. An outage, a pause or a bad
    * token is `unknown`: repeat the call unchanged.
@@ -2446,11 +2437,10 @@ export class Client {
     const mayAct = doubt && storable.includes(Number(last.body.status)) && !endsKey(last);
     if (!mayAct) return { last, doubt };
     const { last: repeat } = await this.#call(madeFinal(call), deadline);
-    // An older cluster stores no refusal, so the outcome stays unknown.
-    return { last: lacks(repeat, "final") ? last : repeat, doubt };
+    return { last: repeat, doubt };
   }
 
-  /** Changes the totals of up to 250 different items, all or none. Needs `--shop`. */
+  /** Changes the totals of up to 250 different items, all or none. */
   async adjustTogether(
     changes: readonly Delta[],
     options: Keyed & { reason: string },
@@ -2509,7 +2499,7 @@ export class Client {
   /** Returns the answer to one change of a batch, and repeats it alone if it is undecided. */
   async #settle(call: StockCall, batch: Attempts, at: number): Promise<Attempts> {
     if (batch.last.kind === "retry" || batch.last.kind === "unanswered") return batch;
-    // An older node lacks the route, and a body limit may let single calls pass.
+    // A body limit may let single calls pass.
     const own = batch.last.kind === "ok" ? batchResult(call, batch.last, at, "item") : undefined;
     return this.#decide(call, batch.doubt, own);
   }
@@ -3379,9 +3369,6 @@ class Checkout {
   async run(): Promise<CheckoutResult> {
     const { last, doubt } = await this.#place();
     if (last.kind === "ok") return this.#afterPlaced(last.body as unknown as Hold);
-    if ("pay_within_ms" in this.#placement.body && lacks(last, "pay_within_ms")) {
-      return { outcome: "pending", reason: "cluster-refused", detail: NEEDS_UPGRADE };
-    }
     const [refused, hold] = [refusal(last), last.body.hold as Hold | undefined];
     if (hold && refused.reason === "hold-confirmed") return this.#sold(hold);
     if (hold && ENDED.includes(refused.reason)) return this.#afterEnded(hold, refused);
@@ -3396,19 +3383,14 @@ class Checkout {
   async #place(): Promise<Attempts> {
     const call = { ...this.#placement, isMarkedUrgent: this.#isPaid };
     if (this.#isPaid && this.#isOrder) {
-      const late = await this.#steps.place({ ...call, body: { ...call.body, reacquire: true } });
-      if (!lacks(late.last, "reacquire")) return late;
+      return this.#steps.place({ ...call, body: { ...call.body, reacquire: true } });
     }
     return this.#steps.place(call);
   }
 
   /** Sends a void or a release that is remembered like a sale, as an order's always is. */
   async #endKey(call: Call): Promise<Attempts> {
-    if (!this.#isOrder) {
-      const attempts = await this.#steps.call(madeFinal(call));
-      if (!lacks(attempts.last, "final")) return attempts;
-    }
-    return this.#steps.call(call);
+    return this.#steps.call(this.#isOrder ? call : madeFinal(call));
   }
 
   async #void(last: Attempt): Promise<CheckoutResult> {

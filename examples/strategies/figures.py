@@ -34,7 +34,7 @@ Reports = list[dict[str, Any]]
 Turns = list[orders.Figures]
 # A header, and then the rows.
 Table = Iterator[list[str]]
-CLUSTER = "--shop --cluster 3"
+CLUSTER = "--cluster 3"
 # The disks of the comparison, with the µs that each adds to a sync.
 DISKS = {"this disk": 0, "1 ms more for each sync (simulated)": 1000}
 LOADS = {

@@ -261,10 +261,10 @@ class Cluster:
     # The nodes' whole environment.
     variables: dict[str, str] = field(default_factory=dict)
 
-    def call(self, *verb: str) -> Any:
+    def call(self, *verb: str, **variables: str) -> Any:
         """Runs a verb of the command line and returns its JSON."""
         # With `--url`, `cluster init` would also ask whatever runs on the default port.
-        env = {"HOLDFAST_URL": self.urls}
+        env = {"HOLDFAST_URL": self.urls} | variables
         return json.loads(run(self.binary, "--json", *verb, cwd=self.folder, env=env))
 
     def restart_next(self) -> None:
@@ -320,7 +320,7 @@ def cluster(
     log: Any = subprocess.DEVNULL,
     variables: dict[str, str] | None = None,
 ) -> Iterator[Cluster]:
-    """Runs nodes with extra `key=value` settings. A number of `shards` replaces `--shop`."""
+    """Runs nodes with extra `key=value` settings. A number of `shards` gives homes by item."""
     if not (found := shutil.which(binary)):
         raise Failure(f"{binary} was not found: pass --holdfast")
     binary = os.path.abspath(found)
@@ -330,6 +330,8 @@ def cluster(
         urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(nodes))
         running.urls = urls
         Path(folder, "init.toml").write_text(f"[cluster]\nslots = {slots}\n")
-        flags = [f"--shards={shards}" if shards else "--shop", "--config=init.toml"]
-        retry(lambda: running.call("cluster", "init", "--nodes", urls, *flags))
+        flags = [f"--shards={shards or 4}", "--config=init.toml"]
+        # Every release takes the rule from this variable.
+        homes = {"HOLDFAST_CLUSTER__HOMES": "item" if shards else "tenant"}
+        retry(lambda: running.call("cluster", "init", "--nodes", urls, *flags, **homes))
         yield running

@@ -71,7 +71,7 @@ def take_a_parcel_back(shop: Shop, provider: StandInProvider) -> None:
 @contextmanager
 def temporary_node(binary: str) -> Iterator[str]:
     """Runs an empty node, and yields its URL."""
-    command = [binary, "serve", "--dev", "--shop"]
+    command = [binary, "serve", "--dev"]
     try:
         node = subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True

@@ -61,6 +61,6 @@ def _check_cluster(client: Client) -> None:
             raise
         raise RuntimeError(
             "the cluster was founded without `--shop`, so the shop would take money and pack "
-            "nothing: found one with `holdfast cluster init --shop`, or convert this one with "
+            "nothing: found one with `holdfast cluster init`, or convert this one with "
             "`holdfast regroup`"
         ) from None

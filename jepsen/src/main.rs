@@ -69,7 +69,7 @@ use profile::Profile;
 use verdict::Verdict;
 use workload::Workload;
 
-/// The shards that `holdfast cluster init --shop` chooses.
+/// The shards that `holdfast cluster init` chooses.
 const SHOP_SHARDS: u64 = 4;
 
 fn main() -> ExitCode {
@@ -130,11 +130,13 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
         Some(_) => return Err("--nodes must be from 3 to 9".to_owned()),
         None => {}
     }
-    profile.shards = run.shards.unwrap_or(if run.shop { SHOP_SHARDS } else { profile.shards });
+    profile.shards = run.shards.unwrap_or(if run.is_shop() { SHOP_SHARDS } else { profile.shards });
     run::named_workloads(run, &mut profile)?;
-    if !run.shop {
+    if !run.is_shop() {
         if !run.workloads.is_empty() && profile.has(Workload::OldOrders) {
-            return Err("the workload old-orders needs a cluster with history; add --shop".into());
+            return Err(
+                "the workload old-orders needs a cluster with history; drop --homes item".into()
+            );
         }
         profile.groups.retain(|(workload, _)| *workload != Workload::OldOrders);
     }
@@ -180,7 +182,7 @@ async fn start(run: Run) -> ExitCode {
     let quiet = run.quiet;
     let run_plan = run::RunPlan {
         secure: run.secure,
-        is_shop: run.shop,
+        is_shop: run.is_shop(),
         no_skips: run.no_skips,
         profile,
         seed,
@@ -234,11 +236,6 @@ fn out_dir(run: &Run, seed: u64) -> PathBuf {
 
 /// Runs the supervisor, outside the sandbox.
 async fn run_supervisor(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
-    if run.shop
-        && let Err(why) = tenants::require_shop(binaries).await
-    {
-        return usage_error(&why);
-    }
     for text in sandbox::reap() {
         eprintln!("left by an earlier run: {text}");
     }

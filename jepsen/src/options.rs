@@ -16,7 +16,7 @@ const AFTER: &str = "\
 Examples:
   holdfast-jepsen run --profile thin                  does it work here? half a minute
   holdfast-jepsen run --profile fast --seed 7         five minutes, the faults that seed 7 draws
-  holdfast-jepsen run --shop                          on the cluster that a shop founds
+  holdfast-jepsen run --homes item                    on a cluster with homes by item
   holdfast-jepsen run --faults kill-leader,pause      only these
   holdfast-jepsen run --binary OLD --binary NEW       with rolling upgrades and downgrades
   holdfast-jepsen check target/jepsen/fast-7/history.jsonl   judge again, from the file alone
@@ -105,12 +105,15 @@ pub(crate) struct Run {
     /// The number of nodes, 3 to 9 (default: set by the profile)
     #[arg(long, value_name = "COUNT")]
     pub(crate) nodes: Option<u64>,
-    /// The number of shards, 1 to 16 (default: 4 with --shop, else set by the profile)
+    /// The number of shards, 1 to 16 (default: 4, or with --homes item set by the profile)
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=16))]
     pub(crate) shards: Option<u64>,
-    /// Found the cluster with --shop, which gives all items of a tenant one home shard
-    #[arg(long)]
-    pub(crate) shop: bool,
+    /// Give all items of a tenant one home shard, or each item its own
+    #[arg(long, value_name = "RULE", default_value = "tenant", value_parser = ["tenant", "item"])]
+    homes: String,
+    /// The same as --homes tenant
+    #[arg(long, conflicts_with = "homes")]
+    shop: bool,
     /// Require TLS on both ports and a token on every call
     #[arg(long)]
     pub(crate) secure: bool,
@@ -129,6 +132,12 @@ pub(crate) struct Run {
     /// Set by the suite when it starts itself inside its namespaces
     #[arg(long, hide = true, value_name = "DIR")]
     pub(crate) inside: Option<PathBuf>,
+}
+
+impl Run {
+    pub(crate) fn is_shop(&self) -> bool {
+        self.shop || self.homes == "tenant"
+    }
 }
 
 #[derive(Debug, Clone, Args)]

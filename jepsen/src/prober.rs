@@ -1,5 +1,5 @@
 //! The prober: an item on each shard, and a client that measures how long after healing each shard
-//! commits again. With `--shop`, each of these items belongs to the tenant of its shard.
+//! commits again. In a shop, each of these items belongs to the tenant of its shard.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -68,7 +68,7 @@ impl Prober {
         (0..self.shards).find(|it| self.items.get(it).is_none_or(|(_, used)| *used > GENERATION))
     }
 
-    /// Creates another item. Without `--shop`, its name may map to another shard than `wanted`.
+    /// Creates another item. With homes by item, its name may map to another shard than `wanted`.
     async fn make(&mut self, wanted: u64) -> Result<(), String> {
         let tenant = self.tenants.of_shard(wanted);
         let item = Box::pin(self.create(tenant, None)).await?;

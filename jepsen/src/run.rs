@@ -59,7 +59,7 @@ pub(crate) struct RunPlan {
     pub(crate) isolation: Isolation,
     /// Whether the nodes require TLS and tokens.
     pub(crate) secure: bool,
-    /// Whether the cluster is founded with `--shop`.
+    /// Whether the cluster is a shop, with homes by tenant.
     pub(crate) is_shop: bool,
     pub(crate) binaries: Vec<PathBuf>,
     pub(crate) scratch: PathBuf,

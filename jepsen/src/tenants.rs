@@ -1,21 +1,19 @@
-//! The tenants of `run --shop`: one for each shard. The cluster's answers show where each lives.
+//! The tenants of a shop: one for each shard. The cluster's answers show where each lives.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Instant;
 
 use serde_json::json;
 
 use crate::client::{HttpClient, Request, Timeouts};
 use crate::cluster::{NODE_TIMEOUT, POLL_INTERVAL};
-use crate::tool;
 
 /// The tenant of a request that names none.
 pub(crate) const DEFAULT_TENANT: &str = "default";
 /// How many names are tried to get a tenant on every shard.
 const NAMES_MAX: u64 = 400;
 
-/// The tenant of each shard. A run without `--shop` has none, and its requests name none.
+/// The tenant of each shard. A run with homes by item has none, and its requests name none.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShardTenants(BTreeMap<u64, String>);
 
@@ -71,21 +69,4 @@ async fn home_of(http: &mut HttpClient, tenant: &str) -> Result<u64, String> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Checks that every build can take part in a cluster that is founded with `--shop`.
-///
-/// # Errors
-///
-/// Names the first build that cannot.
-pub(crate) async fn require_shop(binaries: &[PathBuf]) -> Result<(), String> {
-    for binary in binaries.iter().map(|path| path.to_string_lossy()) {
-        if !tool::run(&binary, &["cluster", "init", "--help"]).await?.contains("--shop") {
-            return Err(format!(
-                "{binary} is too old to take part in a cluster with --shop; name newer builds with \
-                 --binary, or run without --shop"
-            ));
-        }
-    }
-    Ok(())
 }

@@ -125,7 +125,7 @@ pub(crate) struct RunReport {
     pub(crate) seed: u64,
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
-    /// Whether the cluster was founded with `--shop`.
+    /// Whether the cluster was a shop, with homes by tenant.
     pub(crate) shop: bool,
     #[serde(rename = "ground")]
     pub(crate) isolation: String,
@@ -284,7 +284,7 @@ pub(crate) fn decide(report: &Report, minimums: &[Minimum], harness: Option<&str
 impl RunReport {
     /// Describes the choices of the cluster's founding.
     pub(crate) fn founding(&self) -> String {
-        format!("shards {}{}", self.shards, if self.shop { " with --shop" } else { "" })
+        format!("shards {}{}", self.shards, if self.shop { "" } else { " with --homes item" })
     }
 
     /// Formats the verdict for a terminal.

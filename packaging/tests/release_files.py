@@ -41,7 +41,7 @@ def check_program(program: Path, documents: Path, node_binary: Path) -> None:
     assert (documents / "CHANGELOG.md").read_text() == (ROOT / "CHANGELOG.md").read_text()
     assert dead_links(documents) == []
 
-    with dev_node(node_binary, "--shop") as url:
+    with dev_node(node_binary) as url:
 
         def call(*words: str) -> Any:
             command = [str(program), "--json", *words]

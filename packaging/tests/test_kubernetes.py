@@ -101,7 +101,7 @@ def test_stateful_set_keeps_every_hold_through_each_event(pods: Pods) -> None:
     # First start.
     for pod in range(3):
         start_unready(pods, pod, "no cluster yet")
-    pods.exec(0, f"cluster init --shop --shards 2 --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, f"cluster init --shards 2 --nodes {url(0)},{url(1)},{url(2)}")
     pods.exec(0, "item create ticket --total 1000 --buckets 2")
     pods.exec(0, "ready --url http://" + pods.running[0].address + ":7101 --live")
     sell_with_voters(1, 2, 3)
@@ -164,7 +164,7 @@ def test_cron_job_backs_up_beside_a_dead_pod_and_fails_without_a_backup(pods: Po
     )
     for pod in range(3):
         start_unready(pods, pod, "no cluster yet")
-    pods.exec(0, f"cluster init --shop --shards 2 --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, f"cluster init --shards 2 --nodes {url(0)},{url(1)},{url(2)}")
     pods.exec(0, "item create ticket --total 1000 --buckets 2")
     backups = pods.root / "claim-holdfast-backup/holdfast"
 
@@ -192,7 +192,7 @@ def test_cron_job_backs_up_beside_a_dead_pod_and_fails_without_a_backup(pods: Po
 def test_job_restores_the_first_pod_from_the_bucket(pods: Pods, tmp_path: Path) -> None:
     for pod in range(3):
         start_unready(pods, pod, "no cluster yet")
-    pods.exec(0, f"cluster init --shop --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, f"cluster init --nodes {url(0)},{url(1)},{url(2)}")
     pods.exec(0, "item create ticket --total 10")
     token = pods.exec(0, "token create --all-tenants --scope backup --name backup")["token"]
     key, paid = run("age-keygen"), "item,buyer,key,quantity\nticket,ann,order-1,2\n"

@@ -85,7 +85,7 @@ fn verdict(found: &Inspection) -> Result<(), CliError> {
         ))),
         (DirectoryKind::Empty, _) => Err(CliError::Usage(format!(
             "{dir} contains no node data. Is its disk mounted? A node started here is new: it \
-             waits for `holdfast cluster init --shop` or joins with `holdfast serve --join`"
+             waits for `holdfast cluster init` or joins with `holdfast serve --join`"
         ))),
         (DirectoryKind::Node, Some(Severity::Broken)) => {
             Err(CliError::Broken("this node cannot rejoin in this state: see above".to_owned()))

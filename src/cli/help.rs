@@ -38,7 +38,7 @@ pub(super) fn arrange(command: Command) -> Command {
     let header = *command.get_styles().get_header();
     let mut page = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     let columns = width::of_terminal().unwrap_or(WIDTH_MAX).min(WIDTH_MAX);
-    page += &format!("\n{header}A first order, while `holdfast demo --shop` runs:{header:#}\n");
+    page += &format!("\n{header}A first order, while `holdfast demo` runs:{header:#}\n");
     page += &(first_order("") + "\n");
     for (heading, names) in GROUPS {
         page += &format!("\n{header}{heading}:{header:#}\n");

@@ -189,7 +189,7 @@ enum CliVerb {
     #[command(
         subcommand,
         after_help = "Example:
-  holdfast cluster init --shop --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
+  holdfast cluster init --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
     )]
     Cluster(cluster::ClusterVerb),
     /// Create, configure, inspect and delete items.
@@ -273,7 +273,7 @@ enum CliVerb {
     Doctor(doctor::Doctor),
     /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
     Recover(recover::Recover),
-    /// Turn a stopped cluster into one as --shop founds it, with every id, key and sale.
+    /// Turn a stopped cluster with homes by item into a shop, with every id, key and sale.
     Regroup(regroup::RegroupArgs),
     /// Copy a running cluster into a directory or a bucket, or check those files.
     Backup(backup::BackupArgs),

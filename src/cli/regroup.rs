@@ -1,9 +1,9 @@
-//! `holdfast regroup`: turns a stopped cluster into one as `--shop` founds it.
+//! `holdfast regroup`: turns a stopped cluster with homes by item into a shop.
 
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_ledger::HomeRule;
+use holdfast_ledger::SchemaVersion;
 use holdfast_server::offline::recover::{
     ClusterRegroup, RecoverOverrides, RegroupPlan, refuse_second_recovery, require_empty,
 };
@@ -116,7 +116,7 @@ fn print_plan(ClusterRegroup { recovery, plan }: &ClusterRegroup, console: Conso
     if tenants.len() > NAMES_SHOWN {
         console.message(&format!("… and {} more; --json lists all.", tenants.len() - NAMES_SHOWN));
     }
-    let schema = HomeRule::Tenant.since();
+    let schema = SchemaVersion::OLDEST_SERVED;
     if *schema_before < schema {
         console.message(&format!(
             "Its schema version rises from {schema_before} to {schema}, so every node needs this \

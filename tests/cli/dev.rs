@@ -121,13 +121,15 @@ async fn dev_node_is_not_ready_and_refuses_nothing_until_it_is_founded() {
 #[test]
 fn dev_node_says_so_if_it_cannot_edit_orders() {
     let tmp = tempfile::tempdir().expect("a directory");
-    for (flags, is_lacking) in [(&[][..], true), (&["--shop"], false), (&["--shards=1"], false)] {
+    for (flags, is_lacking) in
+        [(&[][..], false), (&["--shop"], false), (&["--set=cluster.homes=item"], true)]
+    {
         let mut node = DevNode::start(dev(tmp.path()).args(flags).stderr(Stdio::piped()));
         let log = node.child.stderr.take().expect("a pipe");
         node.line();
         node.stop(Signal::TERM);
         let log = std::io::read_to_string(log).expect("text");
-        assert_eq!(log.contains("without --shop, orders sell more slowly"), is_lacking, "{log}");
+        assert_eq!(log.contains("homes by item, orders sell more slowly"), is_lacking, "{log}");
     }
 }
 

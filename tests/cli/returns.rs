@@ -70,13 +70,12 @@ fn list_of_unshipped_sales_passes_empty_pages_and_shows_the_units_left() {
 }
 
 #[test]
-fn status_notes_an_old_schema_and_still_exits_0() {
-    for (active, noted) in [(6, [true, true]), (7, [false, true]), (8, [false, false])] {
+fn status_fails_for_a_cluster_that_awaits_its_migration() {
+    for (active, code) in [(10, 3), (11, 0)] {
         let view = json!({"cluster_id": "c", "node": 1, "schema": {"active": active},
             "shards": [{"shard": 0, "leader": 1}]});
         let server = Scripted::start((0..4).map(|_| node_view(&view.to_string())).collect());
-        let status = text(&server.url(), "status", 0);
-        let risks = ["return can act twice", "callback can sell a refunded order"];
-        assert_eq!(risks.map(|risk| status.contains(risk)), noted, "{status}");
+        let status = text(&server.url(), "status", code);
+        assert_eq!(status.contains("holdfast cluster upgrade"), code == 3, "{status}");
     }
 }

@@ -478,12 +478,12 @@ fn cluster_init_adopts_all_before_any_begins() {
     let plan = dir.path().join("plan.json");
     let ready = r#"{"cluster_id":"c","nodes":[],"shards":[{"shard":0,"leader":1}]}"#;
     let writes = |active: u8| {
-        let reads = r#"{"oldest":1,"newest":2}"#;
+        let reads = r#"{"oldest":1,"newest":11}"#;
         json(200, &format!(r#"{{"nodes":[],"schema":{{"active":{active},"reads":{reads}}}}}"#))
     };
     let node = |n: u8, after: Vec<Step>| {
         let mut script = vec![
-            json(200, r#"{"node":0,"nodes":[],"shards":[]}"#),
+            writes(1),
             json(
                 200,
                 &format!(
@@ -500,12 +500,12 @@ fn cluster_init_adopts_all_before_any_begins() {
     // A distant leader's first report comes too late.
     let unled = r#"{"type":"/problems/cluster-refused","status":409,"detail":"as scripted",
         "reason":"every-shard-has-a-leader"}"#;
-    let upgraded = json(200, r#"{"done":"it is 2"}"#);
+    let upgraded = json(200, r#"{"done":"it is 11"}"#);
     // A late follower is not an old build.
     let silent = json(409, &unled.replace("every-shard-has-a-leader", "every-node-reads-it"));
-    let mut script = vec![writes(1), json(409, unled), writes(1), silent, writes(1)];
-    script.extend([upgraded, writes(2)]);
-    let (one, two) = (node(1, script), node(2, vec![writes(1), writes(2)]));
+    let mut script = vec![writes(1), writes(1), json(409, unled), writes(1), silent, writes(1)];
+    script.extend([upgraded, writes(11), writes(11)]);
+    let (one, two) = (node(1, script), node(2, vec![writes(1), writes(11)]));
     let urls = format!("{},{}", one.url(), two.url());
     let plan_text = plan.display().to_string();
     let line = ["cluster", "init", "--nodes", &urls, "--plan", &plan_text, "--shards=1", "--json"];
@@ -521,7 +521,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     assert_eq!(begin["members"][1]["peer_addr"], "p:2");
     assert!(!plan.exists(), "the secret does not lie about");
     // A new cluster has no old data, so it starts at the newest schema version.
-    assert!(one.got()[9].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
+    assert!(one.got()[10].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
 }
 
 #[test]

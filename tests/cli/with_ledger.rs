@@ -22,7 +22,7 @@ pub(crate) fn shop_with_distant_regions() -> String {
 
 fn shop_of_version(version: SchemaVersion) -> String {
     let node = LedgerBackend::new();
-    node.set_status(|status| status.schema.active = version);
+    node.write_as(version);
     // The commands would also call the other members.
     node.set_status(|status| status.members.clear());
     let http_state = HttpState::of_node(node, Limits::default());

@@ -48,7 +48,7 @@ fn field(answer: &Answer) -> &str {
 
 /// Starts a festival whose weekend pass takes one unit of Saturday and two of Sunday.
 async fn festival(nodes: usize) -> Fleet {
-    let fleet = Fleet::start(Plan::new(nodes, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(nodes, 4).by_item().calm()).await;
     for (item, total) in [("saturday", 5), ("sunday", 40), ("shirt", 40)] {
         fleet.put_units(item, total).await;
     }
@@ -231,7 +231,7 @@ async fn definitions_and_unfit_parts_are_refused_by_name() {
 
 #[tokio::test]
 async fn rules_of_a_part_apply_to_its_bundle() {
-    let fleet = Fleet::start(Plan::new(1, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 4).by_item().calm()).await;
     fleet.put_item("day", &json!({"total": 400, "buckets": 4, "limit_per_buyer": 2})).await;
     fleet.put_item("bus", &json!({"total": 2, "limit_per_buyer": 9, "waiting": {}})).await;
     let includes = json!([{"item": "day"}, {"item": "bus"}]);
@@ -279,8 +279,10 @@ async fn floors_of_other_regions_are_not_offered(fleet: &Fleet) {
 }
 
 #[tokio::test]
-async fn cart_of_version_5_is_completed_and_returned_whole_after_the_upgrade() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).set("node.schema_max", 5)).await;
+#[cfg(feature = "drills")]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn cart_of_version_5_is_completed_and_returned_whole_after_a_migration() {
+    let mut fleet = crate::released::migration::start_at(5, Plan::new(1, 2).by_item()).await;
     for item in ["shirt", "mug"] {
         fleet.put_units(item, 5).await;
     }
@@ -288,18 +290,7 @@ async fn cart_of_version_5_is_completed_and_returned_whole_after_the_upgrade() {
     let cart = fleet.place(1, "shirt", "k", &order).await.body;
     let bundle = json!({"total": 5, "includes": [{"item": "mug"}]});
     let whole = json!({"lines": true});
-    for early in [
-        put(&fleet, "set", bundle.clone()).await,
-        act(&fleet, &cart, "return", whole.clone()).await,
-    ] {
-        assert_eq!(early.body["reason"], "schema-version", "{early:?}");
-    }
-    fleet.kill(1);
-    fleet.set_on(1, "node.schema_max", 6);
-    fleet.start_node(1);
-    fleet.wait_ready().await;
-    let upgraded = fleet.order("POST", "/admin/v1/cluster/upgrade", &json!({})).await;
-    assert_eq!(upgraded.status, 200, "{upgraded:?}");
+    crate::released::migration::migrate(&mut fleet).await;
     let again = fleet.place(1, "shirt", "k", &order).await;
     assert_eq!(each(&again.body, "id"), each(&cart, "id"));
     assert_eq!(each(&act(&fleet, &cart, "confirm", json!({})).await.body, "sold"), json!([1, 2]));

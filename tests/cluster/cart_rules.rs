@@ -37,7 +37,7 @@ fn one(item: &str) -> Value {
 
 #[tokio::test]
 async fn cart_meets_returns_pauses_and_seats_on_every_node() {
-    let fleet = Fleet::start(Plan::new(3, 3).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 3).by_item().calm()).await;
     let rules = json!({"ttl_ms": 600_000, "max_extends": 9});
     fleet.put_item("shirt", &json!({"total": 100, "hold": rules})).await;
     fleet.put_units("ticket", 100).await;
@@ -199,7 +199,7 @@ async fn attempts_left(fleet: &Fleet, token: &str, item: &str, buyer: &str) -> u
 
 #[tokio::test]
 async fn cart_is_one_attempt_on_each_item_and_its_replay_is_none() {
-    let fleet = secured(Plan::new(3, 2).calm()).await;
+    let fleet = secured(Plan::new(3, 2).by_item().calm()).await;
     let token = token(&fleet, Some("shop"), &["sell", "configure"]).await;
     for (item, total) in [("cap", 100), ("last", 1), ("pin", 100)] {
         let put = call(&token, &format!("PUT /v1/items/{item}")).json(json!({"total": total}));

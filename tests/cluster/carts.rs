@@ -37,7 +37,7 @@ async fn wait_states(fleet: &Fleet, hold: &str, expected: [&str; 3]) {
 
 #[tokio::test]
 async fn cart_is_placed_refused_and_ended_as_one() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     fleet.put_units("concert", 10).await;
     fleet.put_units("parking", 2).await;
     fleet.put_item("shirt", &json!({"total": 4_000, "buckets": 4})).await;

@@ -44,7 +44,7 @@ pub(crate) fn sum(steps: &Value) -> u64 {
 
 #[tokio::test]
 async fn catalogue_sums_and_filters_all_items_of_its_tenant_only() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     import(&fleet, 1100);
     fleet.put_item("spread", &json!({"total": 100, "buckets": 2})).await;
     fleet.put_item("set", &json!({"total": 50, "includes": [{"item": "sku-1099"}]})).await;

@@ -60,7 +60,7 @@ pub(crate) async fn excluded(request: Call, fleet: &Fleet, node: usize) -> Answe
 
 #[tokio::test]
 async fn every_node_and_bucket_admits_exactly_the_buyers_below_the_mark() {
-    let fleet = Fleet::start(Plan::new(3, 3).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 3).by_item().calm()).await;
     open(&fleet, "", json!({"total": 10_000, "buckets": 3})).await;
     for n in 0..12 {
         let shut = excluded(place("", &format!("b{n}"), "k"), &fleet, n % 3 + 1).await;
@@ -155,7 +155,7 @@ async fn refusal_that_admission_would_not_lift_is_shown_to_every_buyer() {
 
 #[tokio::test]
 async fn draw_applies_to_waits_and_carts_and_leaves_their_keys_unused() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     open(&fleet, "", json!({"total": 2_000, "limit_per_buyer": 2_000, "waiting": {}})).await;
     fleet.put_units("parking", 9).await;
     let order = |body: Value| place_on("", "ticket").key("k").json(body);
@@ -222,7 +222,7 @@ async fn nobody_slips_past_the_draw_at_the_moment_of_the_opening() {
 
 #[tokio::test]
 async fn draw_is_refused_after_a_hold_on_any_shard_and_admitted_buyers_reacquire() {
-    let fleet = Fleet::start(Plan::new(1, 4)).await;
+    let fleet = Fleet::start(Plan::new(1, 4).by_item()).await;
     let later = json!({"opens_at": "2200-01-01T00:00:00Z"});
     // Each buyer has an item of their own, so that some holds lie away from the home shard.
     for n in 0..6 {
@@ -254,14 +254,11 @@ async fn draw_is_refused_after_a_hold_on_any_shard_and_admitted_buyers_reacquire
 }
 
 #[tokio::test]
-async fn voided_key_keeps_a_draw_away_only_before_schema_version_6() {
-    for (schema, status) in [(5, 422), (6, 200)] {
-        let fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", schema)).await;
-        fleet.put_units("voided", 1).await;
-        let void = call("", "POST /v1/receipts/k/void").json(json!({"item": "voided"}));
-        void.gets(200, &fleet, 1).await;
-        let rules = json!({"sale": {"opens_at": "2200-01-01T00:00:00Z"}, "draw": {"source": "x"}});
-        let answer = call("", "PUT /v1/items/voided").json(rules).gets(status, &fleet, 1).await;
-        assert_eq!(answer.text.contains("voided keys"), schema == 5, "{answer:?}");
-    }
+async fn voided_key_keeps_no_draw_away() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("voided", 1).await;
+    let void = call("", "POST /v1/receipts/k/void").json(json!({"item": "voided"}));
+    void.gets(200, &fleet, 1).await;
+    let rules = json!({"sale": {"opens_at": "2200-01-01T00:00:00Z"}, "draw": {"source": "x"}});
+    call("", "PUT /v1/items/voided").json(rules).gets(200, &fleet, 1).await;
 }

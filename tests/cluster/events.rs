@@ -47,7 +47,7 @@ fn types(events: &[Value]) -> String {
 
 #[tokio::test]
 async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     fleet.put_item("ticket", &json!({"total": 10})).await;
     let body = json!({"quantity": 2, "buyer": "Zoë \"z\"", "reference": "cart", "ttl_ms": 90_000});
     let placed = fleet.place(1, "ticket", "the-secret-key", &body).await;
@@ -195,10 +195,10 @@ async fn command_follows_through_a_restart_and_ends_with_its_pipe() {
     assert!(wait_for("the command ends", SOON, ended).await.success());
 }
 
-/// Replaces the only node while a poller sends nothing. Returns the statuses for a cursor before
-/// the last event, and for one after it.
-async fn poll_after_a_replacement(schema: u16) -> [u16; 2] {
-    let mut fleet = Fleet::start(Plan::new(1, 1).spares(1).set("node.schema_max", schema)).await;
+/// The poller sends nothing while the node is replaced.
+#[tokio::test]
+async fn idle_poller_that_has_missed_nothing_outlasts_the_only_node() {
+    let mut fleet = Fleet::start(Plan::new(1, 1).spares(1)).await;
     let (_, behind) = page(&fleet, "", "after=now").await;
     fleet.put_units("ticket", 10).await;
     let (_, caught_up) = page(&fleet, "", "after=now").await;
@@ -220,11 +220,5 @@ async fn poll_after_a_replacement(schema: u16) -> [u16; 2] {
     for page in answers.iter().filter(|it| it.status == 200) {
         assert_eq!(page.body["events"][0]["type"], "hold.placed");
     }
-    answers.map(|answer| answer.status)
-}
-
-#[tokio::test]
-async fn idle_poller_that_has_missed_nothing_outlasts_the_only_node_from_schema_version_6_on() {
-    let [fifth, sixth] = [5, 6].map(|schema| Box::pin(poll_after_a_replacement(schema)));
-    assert_eq!(tokio::join!(fifth, sixth), ([410, 410], [410, 200]));
+    assert_eq!(answers.map(|answer| answer.status), [410, 200]);
 }

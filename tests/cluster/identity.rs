@@ -42,7 +42,7 @@ pub(crate) async fn no_quorum_comes_about(fleet: &Fleet, node: usize) {
 /// Only the log was deleted. Covers databendlabs/openraft #1535.
 #[tokio::test]
 async fn node_whose_log_is_gone_does_not_start_and_names_the_page_that_helps() {
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).by_item()).await;
     fleet.put_units("ticket", 1_000).await;
     sell(&fleet, 1, 20).await;
     fleet.kill(3);
@@ -85,7 +85,7 @@ fn damage(path: &Path) {
 /// A byte of the synced log flipped at rest, and a segment cut short.
 #[tokio::test]
 async fn node_whose_log_is_damaged_does_not_start_and_the_others_go_on() {
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).by_item()).await;
     fleet.put_units("ticket", 1_000).await;
     sell(&fleet, 1, 50).await;
     fleet.settle().await;
@@ -163,7 +163,7 @@ async fn second_process_on_a_data_directory_is_turned_away() {
 /// original acknowledged, so units could be sold twice.
 #[tokio::test]
 async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
-    let mut fleet = Fleet::start(Plan::new(3, 4).spares(1)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item().spares(1)).await;
     fleet.put_units("ticket", 100).await;
     sell(&fleet, 1, 10).await;
     fleet.kill(3);
@@ -211,7 +211,7 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
 /// The same command again changes nothing. Covers databendlabs/openraft #1535.
 #[tokio::test]
 async fn cluster_init_on_a_living_cluster_changes_nothing() {
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm()).await;
     fleet.put_units("ticket", 100).await;
     sell(&fleet, 1, 10).await;
     let before = fleet.view(1).await.expect("it answers").cluster_id;
@@ -267,7 +267,7 @@ async fn old_plan_does_not_found_a_second_cluster_beside_the_survivor() {
 /// If `cluster init` times out, the node's start must continue without its caller.
 #[tokio::test]
 async fn node_begins_though_its_caller_goes_away() {
-    let mut fleet = Fleet::start_empty(Plan::new(1, 4)).await;
+    let mut fleet = Fleet::start_empty(Plan::new(1, 4).by_item()).await;
     let settings = json!({"shards": 4, "tag_key": "0f".repeat(16), "slots": 256, "sweep_max": 512,
         "receipt_retention_ms": 86_400_000, "sold_retention_ms": 7_776_000_000_u64});
     let offer = json!({"cluster_id": "ab".repeat(16), "node": 1, "settings": settings});
@@ -292,6 +292,7 @@ async fn node_begins_though_its_caller_goes_away() {
 async fn new_cluster_is_led_without_waiting_for_an_election_timeout() {
     let timeout = Duration::from_secs(45);
     let plan = Plan::new(3, 4)
+        .by_item()
         .set("raft.election_min_ms", timeout.as_millis())
         .set("raft.election_max_ms", 50_000)
         .set("raft.pause_after_ms", 40_000);

@@ -6,7 +6,7 @@ use crate::harness::{Fleet, Plan, SOON, wait_for};
 
 #[tokio::test]
 async fn leaders_of_the_shards_are_spread_over_the_nodes() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     let leads = wait_for("every node leads a shard", SOON, async || {
         let mut leads: BTreeMap<u64, Vec<u16>> = BTreeMap::new();
         for id in fleet.running() {
@@ -42,7 +42,7 @@ async fn leaders_of_the_shards_are_spread_over_the_nodes() {
 
 #[tokio::test]
 async fn node_without_its_cluster_reads_its_own_replica() {
-    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item()).await;
     for n in 0..8 {
         fleet.put_units(&format!("item-{n}"), 10 + n).await;
     }

@@ -45,7 +45,7 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
 
 #[tokio::test]
 async fn shard_without_quorum_is_named_and_a_repetition_reaches_it() {
-    let (fleet, sluices) = Sluices::start(Plan::new(3, 2)).await;
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 2).by_item()).await;
     let history = call("", "PUT /admin/v1/limits").json(json!({"history_ms": 1}));
     assert_eq!(history.gets(409, &fleet, 1).await.text_of("reason"), "several-shards");
     sluices.shut(1);
@@ -65,19 +65,4 @@ async fn shard_without_quorum_is_named_and_a_repetition_reaches_it() {
     .await;
     fleet.settle().await;
     assert_eq!(report_of(&fleet, "cluster limits", 0)["shards"][1]["items_per_shard"], 99);
-}
-
-#[tokio::test]
-async fn cluster_of_schema_version_5_shows_its_limits_and_refuses_changes_and_links() {
-    let fleet = Fleet::start(Plan::new(1, 1).calm().set("node.schema_max", 5)).await;
-    fleet.put_units("ticket", 1).await;
-    exits(&fleet, "cluster limits", 0);
-    let link = json!({"stock_id": "0000000000000001", "sent": 1});
-    for change in [
-        call("", "PUT /admin/v1/limits").json(json!({"items_per_shard": 99})),
-        call("", "PUT /v1/items/ticket/links/0000000000000002").json(link),
-        call("", "GET /v1/items/ticket/links"),
-    ] {
-        assert_eq!(change.gets(409, &fleet, 1).await.text_of("reason"), "schema-version");
-    }
 }

@@ -24,7 +24,7 @@ async fn hold(fleet: &Fleet, item: &str, buyer: &str, key: &str) -> Value {
 
 #[tokio::test]
 async fn holds_of_a_buyer_include_lines_and_spread_items_and_a_cursor_works_on_any_node() {
-    let fleet = Fleet::start(Plan::new(3, 3).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 3).by_item().calm()).await;
     for item in ["a", "b", "c", "d", "e"] {
         fleet.put_units(item, 9).await;
     }
@@ -65,7 +65,7 @@ async fn holds_of_a_buyer_include_lines_and_spread_items_and_a_cursor_works_on_a
 
 #[tokio::test]
 async fn lagging_replica_hides_no_hold_of_a_buyer_and_shows_none_of_a_deleted_item() {
-    let (fleet, sluices) = Sluices::start(Plan::new(3, 2).calm()).await;
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 2).by_item().calm()).await;
     fleet.put_item("spread", &json!({"total": 100, "buckets": 2})).await;
     let other_shard = 1 - fleet.shard_of("spread").await;
     let leaders = [fleet.leader_of_shard(0).await.0, fleet.leader_of_shard(1).await.0];
@@ -98,7 +98,7 @@ async fn lagging_replica_hides_no_hold_of_a_buyer_and_shows_none_of_a_deleted_it
 
 #[tokio::test]
 async fn longest_names_are_read_or_refused_with_advice() {
-    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     let plain = Vec::from_iter((0..100).map(|number| format!("{number:0128}")));
     let wide = Vec::from_iter((0..100).map(|number| format!("{}{number:02}", "\u{e9}".repeat(63))));
     let encoded = Vec::from_iter(wide.iter().map(|name| name.replace('\u{e9}', "%C3%A9")));

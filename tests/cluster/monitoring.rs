@@ -95,7 +95,7 @@ async fn start_calls_a_checkpoint_damaged_only_when_it_was_finished() {
 #[tokio::test]
 async fn survivor_counts_each_paused_call_whether_it_led_or_followed() {
     for has_led in [false, true] {
-        let mut fleet = Fleet::start(Plan::new(3, 1).shop()).await;
+        let mut fleet = Fleet::start(Plan::new(3, 1)).await;
         fleet.put_units("mug", 9).await;
         let order = Clerk::of(&fleet, "default").sell("o1", "mug").await;
         let path = |verb| verb_path(order["id"].as_str().expect("an id"), verb);
@@ -130,7 +130,7 @@ async fn survivor_counts_each_paused_call_whether_it_led_or_followed() {
 
 #[tokio::test]
 async fn new_line_of_a_change_counts_as_one_grant() {
-    let fleet = Fleet::start(Plan::new(1, 1).shop()).await;
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
     let clerk = Clerk::of(&fleet, "default");
     clerk.stock("mug=9 cap=9").await;
     let order = clerk.sell("o1", "mug").await;

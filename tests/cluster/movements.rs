@@ -162,7 +162,8 @@ async fn seats_links_deficits_and_moves_have_their_movements() {
 #[tokio::test]
 async fn pages_of_a_spread_item_add_up_on_every_node() {
     // This limit makes blocks of 16 KiB, so the pages cross blocks on disk and in memory.
-    let fleet = Fleet::start(Plan::new(2, 2).calm().set("events.bytes_max", 1 << 20)).await;
+    let fleet =
+        Fleet::start(Plan::new(2, 2).by_item().calm().set("events.bytes_max", 1 << 20)).await;
     fleet.put_item("ticket", &json!({"total": 10_000, "buckets": 2})).await;
     for _ in 0..3 {
         sell_many(&fleet, "ticket", 80).await;
@@ -189,16 +190,25 @@ fn units_of<'a>(rows: impl IntoIterator<Item = &'a Value>) -> i64 {
 }
 
 #[tokio::test]
-async fn list_says_when_events_are_old_or_gone() {
-    let mut fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", 6)).await;
+#[cfg(feature = "drills")]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn list_says_when_events_are_from_before_a_migration() {
+    let mut fleet = crate::released::migration::start_at(6, Plan::new(1, 1).by_item()).await;
     fleet.put_units("mug", 10).await;
     let ann = sell(&fleet, "mug", json!({"quantity": 3})).await;
     change(&fleet, &ann, "ship", json!({"shipped": 1})).await;
     change(&fleet, &ann, "return", json!({})).await;
+    crate::released::migration::migrate(&mut fleet).await;
     assert_eq!(story(&fleet, "mug", "").await, "other, sale -3, shipment, return 2");
     assert_eq!(events(&fleet, "hold.returned", "returned restock").await, "2");
     assert!(command(&fleet, "mug --csv", 4).stderr.contains("have no `units`"));
+}
 
+#[tokio::test]
+async fn list_says_when_events_are_gone() {
+    let mut fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("mug", 10).await;
+    sell(&fleet, "mug", json!({"quantity": 3})).await;
     run(&fleet, "shard checkpoint 0");
     fleet.kill(1);
     std::fs::remove_dir_all(fleet.data_dir(1).join("events")).expect("removed");

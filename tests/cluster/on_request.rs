@@ -70,7 +70,7 @@ async fn seats_on_request_stay_free_through_any_node_and_a_restart() {
 
 #[tokio::test]
 async fn cart_and_reacquire_count_the_seats_on_request_that_they_name() {
-    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     hall(&fleet, "hall", stalls()).await;
     let wheelchair = json!({"quantity": 2, "category": "wheelchair"});
     let brief = json!({"units": ["s.W.1", "s.W.2"], "ttl_ms": 1});
@@ -138,19 +138,4 @@ async fn on_request_is_lifted_only_by_a_plan_that_mentions_it() {
             (&json!("rows.1.on_request"), &Value::Null)
         );
     }
-}
-
-#[tokio::test]
-async fn on_request_is_refused_at_schema_version_5_unless_it_is_false() {
-    let fleet = Fleet::start(Plan::new(1, 1).calm().set("node.schema_max", 5)).await;
-    fleet.put_units("hall", 0).await;
-    let whole = |is_set| json!({"on_request": is_set, "rows": [{"numbers": [1, 2]}]});
-    for section in [stalls(), whole(true)] {
-        let refused = put(&section).gets(409, &fleet, 1).await;
-        assert_eq!(
-            (refused.slug(), refused.text_of("reason")),
-            ("cluster-refused", "schema-version")
-        );
-    }
-    put(&whole(false)).gets(201, &fleet, 1).await;
 }

@@ -21,7 +21,7 @@ async fn hold(fleet: &Fleet, node: usize, item: &str, key: &str, body: Value) ->
 
 #[tokio::test]
 async fn holds_are_replaced_through_a_follower_in_a_batch_and_on_a_spread_item() {
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm()).await;
     fleet.put_item("gig", &json!({"total": 8, "limit_per_buyer": 8, "waiting": {}})).await;
     let follower = fleet.others(fleet.leader_of("gig").await)[0];
     let sold = one_of_many_successors_wins(&fleet, follower).await;
@@ -114,23 +114,4 @@ async fn hold_of_another_item_or_tenant_is_refused(fleet: &Fleet, follower: usiz
         foreign.json(json!({"quantity": 1, "replaces": old})).gets(404, fleet, follower).await;
     }
     assert!(shards.contains(&0) && shards.contains(&1), "{shards:?}");
-}
-
-#[tokio::test]
-async fn cluster_of_schema_version_5_refuses_replacements() {
-    let fleet = Fleet::start(Plan::new(1, 1).calm().set("node.schema_max", 5)).await;
-    fleet.put_units("gig", 2).await;
-    let old = hold(&fleet, 1, "gig", "a", json!({"quantity": 1})).await;
-    for (field, value) in
-        [("replaces", old.clone()), ("returns", json!({"hold": old, "quantity": 1}))]
-    {
-        let single = place(&fleet, 1, "gig", "k", json!({"quantity": 1, field: value})).await;
-        assert_eq!((single.status, single.text_of("reason")), (409, "schema-version"));
-        let operation =
-            json!({"op": "place", "item": "gig", "key": "k", "quantity": 1, field: value});
-        let batch = json!({"operations": [operation]});
-        let batch = fleet.insist(1, "/v1/holds:batch", "b", &batch).await;
-        assert_eq!(batch.body["results"][0]["problem"], single.body);
-    }
-    assert_eq!(fleet.read(1, "/v1/holds?item=gig").await.body["holds"][0]["state"], "held");
 }

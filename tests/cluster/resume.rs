@@ -27,7 +27,7 @@ pub(crate) fn resume(fleet: &Fleet, token: &str, rows: &str, timeout_ms: &str, c
 
 #[tokio::test]
 async fn spread_items_of_each_tenant_that_the_token_serves_sell_again() {
-    let fleet = secured(Plan::new(3, 3).calm()).await;
+    let fleet = secured(Plan::new(3, 3).by_item().calm()).await;
     let of = |tenant, line: &str| call(OPERATOR, line).header("Holdfast-Tenant", tenant);
     for tenant in ["one", "two"] {
         let item = json!({"total": 900, "buckets": 3});

@@ -32,7 +32,7 @@ async fn check(fleet: &Fleet, item: &str, mut body: Value, slug: &str, is_retrya
 
 #[tokio::test]
 async fn refusal_is_retryable_only_if_the_request_can_ever_succeed() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     seats(&fleet).await;
     limits_and_floors(&fleet).await;
     carts(&fleet).await;

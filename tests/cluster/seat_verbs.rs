@@ -13,7 +13,7 @@ struct HallCli(Fleet);
 
 impl HallCli {
     async fn open() -> HallCli {
-        let cli = HallCli(Fleet::start(Plan::new(1, 2).calm()).await);
+        let cli = HallCli(Fleet::start(Plan::new(1, 2).by_item().calm()).await);
         cli.run("item create hall --total 0", 0);
         cli.apply(HALL.as_bytes(), 0);
         cli

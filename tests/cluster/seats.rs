@@ -22,7 +22,7 @@ fn finish(hold: &Value, verb: &str, body: Value) -> Call {
 /// Starts a cluster that sells `examples/hall.json`. Returns it and a node that does not lead the
 /// item, if there is one.
 async fn concert(nodes: usize) -> (Fleet, usize) {
-    let fleet = access::secured(Plan::new(nodes, 2).calm()).await;
+    let fleet = access::secured(Plan::new(nodes, 2).by_item().calm()).await;
     let item = call("PUT ~").json(json!({"total": 0})).gets(201, &fleet, 1).await;
     let leader: usize = item.header("holdfast-leader").and_then(|id| id.parse().ok()).expect("id");
     let hall: Value = serde_json::from_str(include_str!("../../examples/hall.json")).expect("JSON");

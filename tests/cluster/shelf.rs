@@ -106,7 +106,7 @@ async fn shelf_is_shipped_and_counted_through_any_node_and_survives_its_leader()
 
 #[tokio::test]
 async fn batch_reaches_every_shard_and_its_equal_counts_make_no_event() {
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm()).await;
     fleet.put_units("mug", 10).await;
     fleet.put_item("shirt", &json!({"total": 10, "buckets": 2})).await;
     let follower = fleet.others(fleet.leader_of("mug").await)[0];
@@ -139,7 +139,7 @@ async fn batch_reaches_every_shard_and_its_equal_counts_make_no_event() {
 
 #[tokio::test]
 async fn malformed_count_names_its_cause() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     fleet.put_units("mug", 10).await;
     for (body, field) in [
         (json!({"on_hand": 3}), "shipped"),
@@ -203,7 +203,7 @@ async fn waiting_list_gets_neither_written_off_nor_missing_units() {
 
 #[tokio::test]
 async fn lines_and_spread_items_ship_by_their_own_ids() {
-    let fleet = Fleet::start(Plan::new(1, 3)).await;
+    let fleet = Fleet::start(Plan::new(1, 3).by_item()).await;
     fleet.put_units("mug", 10).await;
     fleet.put_item("shirt", &json!({"total": 900, "buckets": 3})).await;
     for buyer in 0..6 {

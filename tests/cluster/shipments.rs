@@ -50,7 +50,9 @@ async fn shipped(fleet: &Fleet, item: &str) -> u64 {
 
 #[tokio::test]
 async fn shipment_is_unknown_while_a_line_is_silent_and_its_repeat_completes_it_once() {
-    let fleet = Fleet::start(Plan::new(3, 2).calm().set("raft.prefer_every_ms", 86_400_000)).await;
+    let fleet =
+        Fleet::start(Plan::new(3, 2).by_item().calm().set("raft.prefer_every_ms", 86_400_000))
+            .await;
     hand_over(&fleet, 0, 1).await;
     hand_over(&fleet, 1, FAR_NODE).await;
     let (bag, set, mug) = (item_on(0, "bag"), item_on(0, "set"), item_on(1, "mug"));

@@ -11,7 +11,7 @@ fn names(page: &Answer) -> Vec<&str> {
 
 #[tokio::test]
 async fn stock_is_paged_summed_over_buckets_and_private_to_its_tenant() {
-    let fleet = Fleet::start(Plan::new(1, 3)).await;
+    let fleet = Fleet::start(Plan::new(1, 3).by_item()).await;
     for item in ["a", "b", "b1", "c"] {
         fleet.put_units(item, 5).await;
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 /// must report the held units, not a conflict with its own revision.
 #[tokio::test]
 async fn total_set_below_what_is_held_in_several_buckets_is_refused_with_what_is_held() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     let body = json!({"total": 400, "buckets": 4, "hold": {"ttl_ms": 600_000}});
     fleet.put_item("ticket", &body).await;
     let hold = json!({"quantity": 280, "buyer": "b"});

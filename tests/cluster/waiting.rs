@@ -29,7 +29,7 @@ async fn wait_state(fleet: &Fleet, hold: &Answer, state: &str) -> Answer {
 
 #[tokio::test]
 async fn hold_waits_is_shown_as_waiting_and_gets_the_released_units() {
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm()).await;
     fleet.put_item("lamp", &json!({"total": 2, "limit_per_buyer": 2, "waiting": {"max": 2}})).await;
     let item = fleet.read(2, "/v1/items/lamp").await.body;
     assert_eq!(item["waiting"], json!({"max": 2, "longest_ms": 86_400_000}));
@@ -116,7 +116,7 @@ async fn idle_shard_ends_waits_and_passes_on_an_offer_that_runs_out() {
 
 #[tokio::test]
 async fn line_of_a_cart_cannot_pass_the_list_and_frees_its_unit_for_it() {
-    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     fleet.put_item("lamp", &json!({"total": 1, "limit_per_buyer": 1, "waiting": {}})).await;
     fleet.put_units("desk", 9).await;
     let cart = async |buyer: &str| {
@@ -134,7 +134,7 @@ async fn line_of_a_cart_cannot_pass_the_list_and_frees_its_unit_for_it() {
 
 #[tokio::test]
 async fn invalid_lists_and_waits_are_refused_by_field() {
-    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     let check = |answer: Answer, field: &str| {
         assert_eq!(answer.body["errors"][0]["field"], field, "{answer:?}");
     };
@@ -160,16 +160,6 @@ async fn invalid_lists_and_waits_are_refused_by_field() {
     }
     fleet.insist(1, "/v1/items/lamp/adjustments", "a", &json!({"delta": 500, "reason": "r"})).await;
     check(fleet.place(1, "lamp", "k", &wait("ann", 101)).await, "quantity");
-}
-
-#[tokio::test]
-async fn cluster_of_schema_version_4_refuses_lists_and_waits() {
-    let fleet = Fleet::start(Plan::new(1, 1).calm().set("node.schema_max", 4)).await;
-    fleet.put_units("lamp", 1).await;
-    let list = json!({"limit_per_buyer": 1, "waiting": {}});
-    for answer in [put(&fleet, &list).await, fleet.place(1, "lamp", "k", &wait("ann", 1)).await] {
-        assert_eq!((answer.status, answer.text_of("reason")), (409, "schema-version"));
-    }
 }
 
 #[tokio::test]

@@ -79,7 +79,7 @@ async fn await_webhook(fleet: &Fleet, token: &str, member: &str, value: Value) -
 async fn leader_killed_during_a_delivery_loses_no_event() {
     let receiver = Receiver::start().await;
     let mut fleet =
-        Fleet::start(Plan::new(3, 2).set("events.webhook_origins", &receiver.url)).await;
+        Fleet::start(Plan::new(3, 2).by_item().set("events.webhook_origins", &receiver.url)).await;
     fleet.put_units("ticket", 1_000).await;
     let secret = run(&fleet, &format!("webhook set orders {} --type hold", receiver.url)).stdout;
     let one = |n| json!({"op": "place", "item": "ticket", "key": format!("k{n}"), "quantity": 1});
@@ -181,7 +181,7 @@ async fn tenant_gets_only_its_own_events_and_is_not_delayed_by_another() {
 #[tokio::test]
 async fn idle_webhooks_and_a_waiting_reader_outlast_the_replacement_of_the_only_node() {
     let receiver = Receiver::start().await;
-    let plan = Plan::new(1, 2).spares(1).set("events.webhook_origins", &receiver.url);
+    let plan = Plan::new(1, 2).by_item().spares(1).set("events.webhook_origins", &receiver.url);
     let mut fleet = Fleet::start(plan).await;
     let filtered = json!({"url": receiver.url, "type": "hold"});
     for name in 0..16 {
@@ -217,14 +217,4 @@ async fn idle_webhooks_and_a_waiting_reader_outlast_the_replacement_of_the_only_
     for _ in 0..16 {
         assert_eq!(json!(receiver.next().await.respond("200 OK").await), events);
     }
-}
-
-#[tokio::test]
-async fn webhook_is_refused_before_schema_version_5() {
-    let receiver = Receiver::start().await;
-    let plan = Plan::new(1, 1).set("node.schema_max", 4);
-    let fleet = Fleet::start(plan.set("events.webhook_origins", &receiver.url)).await;
-    let refused = call("", PUT).json(json!({"url": receiver.url})).gets(409, &fleet, 1).await;
-    assert_eq!(refused.body["reason"], "schema-version");
-    call("", DELETE).gets(404, &fleet, 1).await;
 }

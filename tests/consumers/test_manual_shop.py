@@ -439,7 +439,7 @@ class History:
 
 def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, tmp_path, caplog):
     done = Counter()
-    with dev_node(binary, "--shop") as url:
+    with dev_node(binary) as url:
         for seed in range(SEEDS):
             print("seed", seed)
             history = History(url, tmp_path, seed, done)
@@ -451,7 +451,7 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, t
 
 
 def test_refunds_survive_discounts_and_lost_prices(binary, tmp_path):
-    with dev_node(binary, "--shop") as url:
+    with dev_node(binary) as url:
         history = History(url, tmp_path, 0, Counter())
         rig, client = history.rig, history.client
         client.put_item("promo", {"total": 5000, "ships": False})

@@ -378,7 +378,7 @@ def restore(site, twins):
 def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, caplog, first):
     site, done, unburnt = Site(binary, tmp_path), Counter(), []
     with site.node("old"):
-        site.call("cluster", "init", "--nodes", site.url, "--shop")
+        site.call("cluster", "init", "--nodes", site.url)
         token = site.call("token", "create", "--all-tenants", "--scope=sell", "--name=shop")
         site.call("access", "require")
         twins = [Twin(site, token, first + n, done) for n in range(TENANTS)]
@@ -404,7 +404,7 @@ def test_operator_learns_of_a_misstep_and_can_mend_it(binary, tmp_path, capfd):
     site = Site(binary, tmp_path)
     staff = Client(site.url)
     with site.node("old"):
-        site.call("cluster", "init", "--nodes", site.url, "--shop")
+        site.call("cluster", "init", "--nodes", site.url)
         for item, total in {"mug": 2, "cap": 2, "hall": 0}.items():
             staff.put_item(item, {"total": total})
         staff.put_item("kit", {"total": 2, "includes": [{"item": "mug", "quantity": 1}]})

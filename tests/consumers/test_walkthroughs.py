@@ -32,7 +32,7 @@ PAGES = [
     for page in dict.fromkeys(["README.md", *SHOP_PATH, *GUIDES, *REFERENCE])
     if page not in LEFT_OUT
 ]
-SERVE = "serve --dev --shop --set http.listen=127.0.0.1:7101"
+SERVE = "serve --dev --set http.listen=127.0.0.1:7101"
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
 NOT_RUN = {

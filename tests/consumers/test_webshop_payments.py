@@ -248,13 +248,14 @@ def test_money_for_a_sold_out_purchase_goes_back_without_a_callback(killed_at_ea
 
 
 def test_shop_refuses_to_start_on_a_cluster_that_cannot_pack(binary, tmp_path):
-    with dev_node(binary) as url, pytest.raises(RuntimeError, match="(?s)--shop.*regroup"):
+    by_item = dev_node(binary, "--set=cluster.homes=item")
+    with by_item as url, pytest.raises(RuntimeError, match="(?s)cluster init.*regroup"):
         Rig(lambda: Client(url), tmp_path / "shop")
     assert not (tmp_path / "shop/shop.db").exists()
 
 
 def test_shop_works_on_one_shard_without_the_flag(binary, tmp_path):
-    with dev_node(binary, "--shards=1") as url:
+    with dev_node(binary, "--shards=1", "--set=cluster.homes=item") as url:
         rig = Rig(lambda: Client(url), tmp_path / "shop")
         rig.shop.client.put_item("mug", {"total": 2})
         prices.set_price(rig.shop, "mug", 1200)

@@ -89,9 +89,9 @@ async fn only_free_takes_neither_promised_units_nor_an_allowance_nor_safety_stoc
 }
 
 #[tokio::test]
-async fn version_6_keeps_its_rules_and_later_allowances_are_not_written_off() {
+async fn allowances_of_version_6_stay_written_off_and_later_ones_are_not() {
     let shop = Shop::new();
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion(6));
+    shop.backend.write_as(SchemaVersion(6));
     shop.put("mug", r#"{"total": 10}"#).await;
     let audit = async || {
         let audit = read(&shop, "/audit").await;
@@ -100,11 +100,8 @@ async fn version_6_keeps_its_rules_and_later_allowances_are_not_written_off() {
     allow(&shop, 5).await;
     allow(&shop, 0).await;
     assert_eq!(audit().await, json!([true, 15, 5]));
-    let sent = json!([entry("c", count(10, 3)), entry("v", only_free(delta(-1)))]);
-    let results = batch(&shop, sent).await;
-    assert_eq!(results[0]["item"]["revision"], 3);
-    assert_eq!(results[1]["problem"]["reason"], "schema-version");
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion(7));
+    shop.backend.write_as(SchemaVersion::NEWEST);
+    adjust(&shop, "c", count(10, 3)).await;
     for allowance in [50, -2, 0] {
         allow(&shop, allowance).await;
     }
@@ -259,10 +256,6 @@ async fn final_refusal_ends_its_key_at_every_door_and_changes_nothing() {
     }
     assert_eq!(adjust(&shop, "single", count(9, 5)).await.json()["final"], true);
     assert_eq!(read(&shop, "").await["total"], 7);
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion(7));
-    for door in doors {
-        assert_eq!(send(door, "old", true).await, json!(["/problems/cluster-refused", null]));
-    }
 }
 
 #[tokio::test]

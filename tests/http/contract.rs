@@ -766,26 +766,24 @@ async fn readyz_without_disk_space_still_needs_every_shard_and_a_log_with_room()
     assert!(wrong.status.is_client_error() && wrong.text.contains("disk-space"), "{}", wrong.text);
 }
 
-/// Nodes of schema version 1 would stop at the log entry of a manual transfer.
 #[tokio::test]
-async fn move_by_hand_waits_for_the_schema_version_that_has_it() {
+async fn no_call_of_a_tenant_passes_before_the_cluster_has_the_oldest_served_version() {
     let shop = Shop::new();
-    let regions = r#"{"eu":{"quota":5,"buckets":1},"us":{"quota":5,"buckets":1}}"#;
-    let made = shop.put("shirt", &format!(r#"{{"total":10,"regions":{regions}}}"#)).await;
-    assert_eq!(made.status, StatusCode::CREATED, "{made:?}");
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion::FIRST);
-    let entries = shop.backend.entries();
-    let body = r#"{"from":0,"to":1,"quantity":1}"#;
-    let refused = shop.post("/v1/items/shirt/transfers", "m", body).await;
-    assert_eq!((refused.status.as_u16(), refused.slug().as_str()), (409, "cluster-refused"));
-    assert_eq!(refused.json()["reason"], "schema-version");
-    for phrase in ["needs schema version 2", "writes 1", "holdfast cluster upgrade"] {
-        assert!(refused.text.contains(phrase), "{}", refused.text);
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion(10));
+    let batch = r#"{"operations":[{"op":"place","item":"x","key":"k","quantity":1}]}"#;
+    for early in [
+        shop.put("x", r#"{"total":1}"#).await,
+        shop.get("/v1/items").await,
+        shop.post("/v1/items/x/holds", "k", r#"{"quantity":1}"#).await,
+        shop.post("/v1/holds:batch", "k", batch).await,
+    ] {
+        assert_eq!((early.status.as_u16(), early.slug().as_str()), (503, "not-serving"));
+        assert!(early.text.contains("holdfast cluster upgrade"), "{early:?}");
     }
-    assert_eq!(shop.backend.entries(), entries, "nothing was proposed");
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion::MOVE_BY_HAND);
-    let moved = shop.post("/v1/items/shirt/transfers", "m", body).await;
-    assert_eq!(moved.status, StatusCode::OK, "{moved:?}");
+    assert_eq!(shop.backend.entries(), 0);
+    assert_eq!(shop.get("/admin/v1/cluster").await.status, StatusCode::OK);
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion::OLDEST_SERVED);
+    assert_eq!(shop.put("x", r#"{"total":1}"#).await.status, StatusCode::CREATED);
 }
 
 /// A removed node must not advise `cluster init` or report a disk of 0 MiB.

@@ -1,7 +1,6 @@
 //! Required buyers, revisions, shortages, the texts of a hold and the list of adjustments.
 
 use holdfast::api::{AdjustmentList, BatchResults};
-use holdfast_ledger::SchemaVersion;
 use serde_json::{Value, json};
 
 use crate::backend::{JSON, Read, Shop};
@@ -38,18 +37,6 @@ async fn buyer_required_refuses_a_placement_without_a_buyer_and_names_the_field(
     shop.placed("gig", "a", r#"{"quantity":2,"buyer":"ann"}"#).await;
     shop.put("gig", r#"{"limit_per_buyer":2}"#).await;
     shop.placed("gig", "a", r#"{"quantity":2}"#).await;
-}
-
-#[tokio::test]
-async fn before_version_4_buyer_required_is_refused_and_if_match_still_guards() {
-    let shop = Shop::new();
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion(3));
-    let refused = shop.put("gig", r#"{"total":9,"buyer_required":true}"#).await;
-    assert_eq!(refused.json()["reason"], "schema-version");
-    assert_eq!(shop.backend.entries(), 0);
-    assert_eq!(shop.put("gig", r#"{"total":9,"buyer_required":false}"#).await.status, 201);
-    assert_eq!(delete_if(&shop, "\"2\"").await.status, 412);
-    assert_eq!(delete_if(&shop, "\"1\"").await.status, 200);
 }
 
 #[tokio::test]

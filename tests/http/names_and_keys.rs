@@ -11,7 +11,7 @@ const ONE: &str = r#"{"quantity":1}"#;
 
 async fn shop_at(version: u16) -> Shop {
     let shop = Shop::new();
-    shop.backend.set_status(|status| status.schema.active = SchemaVersion(version));
+    shop.backend.write_as(SchemaVersion(version));
     shop.put("gig", r#"{"total":20}"#).await;
     shop
 }
@@ -77,31 +77,6 @@ async fn slashes_do_not_join_different_scopes() {
 }
 
 #[tokio::test]
-async fn wide_name_is_not_logged_before_schema_version_4() {
-    let shop = shop_at(3).await;
-    let id = shop.placed("gig", "k", ONE).await;
-    let before = shop.backend.entries();
-    for read in [
-        shop.put("a%2Fb", r#"{"total":2,"regions":{"a":{"quota":1},"b":{"quota":1}}}"#).await,
-        shop.place("gig", "a/b", ONE).await,
-        shop.place("gig", "k", &one_for(Some("zoë"))).await,
-        shop.post(&format!("/v1/holds/{id}/confirm"), "a/b", "{}").await,
-        shop.post("/v1/items/gig/adjustments", "a/b", r#"{"delta":1,"reason":"r"}"#).await,
-        void(&shop, "a/b", None).await,
-    ] {
-        assert_eq!(read.json()["reason"], "schema-version", "{read:?}");
-    }
-    assert_eq!(shop.backend.entries(), before);
-    let place =
-        |buyer| json!({"op": "place", "item": "gig", "key": "k", "buyer": buyer, "quantity": 1});
-    let void = json!({"op": "void", "item": "gig", "key": "a/b"});
-    let results = batch(&shop, json!([7, place("zoë"), place("ann"), void, place("bob")])).await;
-    assert_eq!([0, 1, 2, 3, 4].map(|at| results[at]["status"].clone()), [422, 409, 201, 409, 201]);
-    assert_eq!([2, 4].map(|at| results[at]["hold"]["buyer"].clone()), ["ann", "bob"]);
-    assert_eq!(shop.backend.entries(), before + 2);
-}
-
-#[tokio::test]
 async fn plus_in_a_query_is_a_space_and_still_finds_a_plus() {
     let shop = Shop::new();
     for (item, buyer) in [("a b", "ann lee"), ("c+d", "ann+shop@example.com"), ("e++", "+4930")] {
@@ -133,7 +108,7 @@ async fn key_in_quotes_is_the_same_key_even_if_stored_before_the_upgrade() {
                 ids.push(shop.place("gig", key, &one_for(buyer)).await.json()["id"].clone());
                 shop.post(&format!("/v1/holds/{sold}/return"), key, ONE).await;
                 shop.post("/v1/items/gig/adjustments", key, r#"{"delta":9,"reason":"r"}"#).await;
-                shop.backend.set_status(|status| status.schema.active = SchemaVersion::NEWEST);
+                shop.backend.write_as(SchemaVersion::NEWEST);
             }
             assert_eq!(shop.stock("gig").await, (24, 1, 4), "{version} {buyer:?} {first}");
             assert_eq!(ids, vec![void(&shop, second, buyer).await.json()["hold"]["id"].clone(); 3]);
@@ -150,6 +125,7 @@ async fn void_and_receipt_cover_both_spellings_in_every_version() {
         for (placed, requested) in [("\"k\"", "k"), ("k", "\"k\"")] {
             let shop = shop_at(version).await;
             let id = shop.placed("gig", placed, ONE).await;
+            shop.backend.write_as(SchemaVersion::NEWEST);
             let path = format!("/v1/receipts/{}?item=gig", path_segment(requested));
             assert_eq!(shop.get(&path).await.json()["hold"]["id"], id);
             assert_eq!(void(&shop, requested, None).await.json()["hold"]["id"], id);
@@ -158,7 +134,6 @@ async fn void_and_receipt_cover_both_spellings_in_every_version() {
             assert_eq!(results[0]["hold"]["id"], id);
             assert_eq!(void(&shop, requested, Some("ann")).await.json()["state"], "voided");
             assert_eq!(shop.place("gig", placed, &one_for(Some("ann"))).await.slug(), "key-voided");
-            shop.backend.set_status(|status| status.schema.active = SchemaVersion::NEWEST);
             assert_eq!(shop.place("gig", requested, ONE).await.json()["id"], id);
         }
     }

@@ -39,6 +39,7 @@ struct State {
     status: NodeStatus,
     begun: Vec<MemberSpec>,
     replica_reads: u64,
+    writes: SchemaVersion,
     hides_replica: bool,
     most_at_once: usize,
 }
@@ -90,6 +91,7 @@ impl LedgerBackend {
                 status,
                 begun: Vec::new(),
                 replica_reads: 0,
+                writes: SchemaVersion::NEWEST,
                 hides_replica: false,
                 most_at_once: 0,
             })),
@@ -166,6 +168,11 @@ impl LedgerBackend {
         change(&mut self.state().status);
     }
 
+    /// Lets the ledger store the following changes as a cluster of this version did.
+    pub fn write_as(&self, version: SchemaVersion) {
+        self.state().writes = version;
+    }
+
     /// Returns how often the replica was locked for a read, without the queries.
     pub fn replica_reads(&self) -> u64 {
         self.state().replica_reads
@@ -183,8 +190,8 @@ impl LedgerBackend {
 
 impl State {
     fn apply(&mut self, command: &PackedCommand) -> Answer {
-        let (schema, commands) = (self.status.schema.active, std::slice::from_ref(command));
-        kit::apply_packed(schema, &mut self.ledger, self.now.0, commands).remove(0)
+        let commands = std::slice::from_ref(command);
+        kit::apply_packed(self.writes, &mut self.ledger, self.now.0, commands).remove(0)
     }
 
     fn reply(&mut self, request: Request) -> Reply {

@@ -97,9 +97,6 @@ fn shipped_file_is_equal_to_the_code() {
 fn copy_of_the_shipped_file_holds_no_later_schema_version_back() {
     let file = shipped("config/holdfast.toml");
     assert!(file.contains("\n# schema_max = ") && !file.contains("\nschema_max"));
-    let mut config = NodeConfig::default();
-    config.node.schema_max = 5;
-    assert_eq!(from_file(&config.to_toml_documented()).expect("it parses"), config);
 }
 
 #[test]

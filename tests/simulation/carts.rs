@@ -31,7 +31,7 @@ const SHOPPERS: usize = 4;
 type Promise = (String, bool);
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
-    let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::draw(seed, &Cut::default()) };
+    let plan = Plan::draw(seed, &Cut::default());
     // A shop has one shard, and a cluster has four by default.
     let plan = Plan { shards: if plan.shards == 3 { 4 } else { plan.shards }, ..plan };
     super::run_with(plan, &Cut::default(), trace, |world, stop| async move {
@@ -60,15 +60,15 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 
 /// Two carts take the last units of two items in opposite order. Without faults, one of them wins.
 pub(super) fn crossing(seed: u64, trace: Trace) -> Verdict {
-    // Before version 7, even a cart on one shard gathers its lines step by step.
-    let plan = Plan { schema: 6, ..Plan::bare(seed, 2, Vec::new()) };
-    super::stage::play_plan(plan, trace, async |world: Arc<World>| {
-        for item in ["a", "b"] {
+    super::stage::play_plan(Plan::bare(seed, 2, Vec::new()), trace, async |world: Arc<World>| {
+        // A cart gathers its lines step by step only if they lie on several shards.
+        let [a, b] = [0, 1].map(|shard| super::phases::probe_of(&world, shard));
+        for item in [&a, &b] {
             let create = Ask::put(format!("/v1/items/{item}"), json!({"total": 1}));
             ask_until(&world, 0, create, &[200, 201]).await?;
         }
         runtime::sleep(Duration::from_millis(500)).await;
-        let [one, other] = [("a", "b"), ("b", "a")].map(|(own, line)| {
+        let [one, other] = [(&a, &b), (&b, &a)].map(|(own, line)| {
             let lines = json!([{"item": line, "quantity": 1}]);
             let body = json!({"buyer": own, "quantity": 1, "lines": lines});
             world.carry_out(0, Ask::post(format!("/v1/items/{own}/holds"), "k", body))

@@ -28,8 +28,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
     let mut plan = Plan::draw(seed, &Cut::default());
-    // `If-Match` is atomic with the deletion only from this version on.
-    plan.schema = plan.schema.max(SchemaVersion::DELETE_AT_REVISION.0);
     // These faults outlast the nemesis, and the operator finishes its round before the healing.
     plan.kinds
         .retain(|kind| !matches!(kind, Kind::ClockJump | Kind::ClockDrift | Kind::PagesError));

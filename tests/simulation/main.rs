@@ -115,12 +115,6 @@ fn trace_is_decided_by_the_seed_and_by_what_is_left_out_of_it() {
     assert_eq!(smaller.hash, run(7, &cut, Trace::new(false)).hash);
 }
 
-#[test]
-fn default_seeds_begin_at_every_schema_version() {
-    let versions: BTreeSet<u16> = (1..=SEEDS).map(plan::first_schema).collect();
-    assert_eq!(versions, (1..=SchemaVersion::NEWEST.0).collect());
-}
-
 /// A run that fails when it keeps one fault and two decisions is shrunk to these.
 #[test]
 fn failing_run_is_shrunk_to_what_it_needs() {
@@ -484,11 +478,6 @@ fn items_are_deleted_created_again_and_closed_under_faults() {
 #[test]
 fn item_created_again_sells_at_once_on_every_bucket() {
     play_seeds("stale-layout", 2);
-}
-
-#[test]
-fn repeated_deletion_spares_the_successor_just_after_an_upgrade() {
-    play_seeds("missed-upgrade", 3);
 }
 
 #[test]

@@ -162,18 +162,11 @@ impl Client {
         let body = json!({"from": from, "to": to, "quantity": quantity});
         let key = self.fresh_key();
         let ask = Ask::post(format!("/v1/items/{name}/transfers"), &key, body);
-        let mut outcome = self.insist(&ask).await;
-        // A cluster that was founded without `cluster init` begins at the first schema version.
-        if let Outcome::Answer(answer, _) = &outcome
-            && answer.body["reason"] == "schema-version"
-        {
-            self.upgrade().await;
-            outcome = self.insist(&ask).await;
-        }
+        let outcome = self.insist(&ask).await;
         self.world.ordered("transfer", is_done(&outcome));
     }
 
-    /// Raises the schema version by one, if there is a next one.
+    /// Repeats the upgrade, which must change nothing.
     async fn upgrade(&mut self) {
         let raise = Ask::post("/admin/v1/cluster/upgrade", &self.fresh_key(), json!({}));
         let raised = self.insist(&raise).await;

@@ -100,10 +100,7 @@ pub(crate) async fn found(world: &Arc<World>) -> Result<(), String> {
         let ask = Ask::post("/admin/v1/begin", "begin", json!({ "members": members }));
         ask_until(world, at, ask, &[200]).await?;
     }
-    for _ in 1..world.plan.schema {
-        ask_until(world, 0, Ask::new("POST", "/admin/v1/cluster/upgrade".to_owned()), &[200])
-            .await?;
-    }
+    ask_until(world, 0, Ask::new("POST", "/admin/v1/cluster/upgrade"), &[200]).await?;
     for item in &world.plan.items {
         let mut body = json!({
             "total": item.total,

@@ -192,8 +192,6 @@ pub(crate) struct Plan {
     pub(crate) segment_bytes: u64,
     /// The most requests that wait for a node's log.
     pub(crate) log_queue_max: usize,
-    /// The schema version at which the clients begin.
-    pub(crate) schema: u16,
     /// How long a sale is kept.
     pub(crate) sold_retention_ms: u64,
     /// The only machine that may lose its pages, log or disk, so that good copies remain.
@@ -269,7 +267,6 @@ impl Plan {
             pause_after_ms: one_of(rng, &[300, 300, 150, 399]),
             segment_bytes: one_of(rng, &[1 << 20, 64 << 10]),
             log_queue_max: NodeConfig::default().log.queue_max,
-            schema: first_schema(seed),
             sold_retention_ms: SOLD_RETENTION_MS,
             sends_webhooks: false,
         };
@@ -319,7 +316,6 @@ impl Plan {
             pause_after_ms: 300,
             segment_bytes: 1 << 20,
             log_queue_max: NodeConfig::default().log.queue_max,
-            schema: first_schema(seed),
             sold_retention_ms: SOLD_RETENTION_MS,
             sends_webhooks: false,
         }
@@ -396,17 +392,6 @@ impl Plan {
         lines.extend(self.items.iter().map(ItemPlan::line));
         lines
     }
-}
-
-/// Seeds begin with the newest rules. One in six takes the older versions in turn, and operators
-/// upgrade it. Four consecutive seeds share a version, because scenes vary by `seed % 4`.
-pub(crate) fn first_schema(seed: u64) -> u16 {
-    let newest = SchemaVersion::NEWEST.0;
-    let group = seed / 4;
-    if group % 6 != 5 {
-        return newest;
-    }
-    newest - 1 - (group / 6 % u64::from(newest - 1)) as u16
 }
 
 fn calm_wire() -> SimDefaults {

@@ -69,39 +69,6 @@ async fn plain_successor(world: &Arc<World>, path: &str, at: usize) -> Result<()
     decided(world, &Ask::new("DELETE", path), &[200]).await.map(drop)
 }
 
-/// The leader of shard 1 misses the upgrade that makes revisions unique. A conditional deletion
-/// that another node forwards to it twice must still spare the item's successor.
-pub(super) fn missed_upgrade(seed: u64, trace: Trace) -> Verdict {
-    let version = SchemaVersion::DELETE_AT_REVISION;
-    let plan = Plan { schema: version.0 - 1, ..Plan::bare(seed, 2, Vec::new()) };
-    play_plan(plan, trace, async |world: Arc<World>| {
-        spread_leaders(&world).await?;
-        let last_log = || world.status(0).map(|node| node.shards[0].last_log);
-        let before = last_log();
-        let delete_twice = async {
-            // The upgrade first polls every node, so the link is cut only when its entry appears.
-            wait_for(|| last_log() > before).await?;
-            world.cut_link(0, 1, true);
-            let knows = |at| world.status(at).is_some_and(|node| node.schema.active >= version);
-            wait_for(|| knows(2)).await?;
-            let path = format!("/v1/items/{}", probe_of(&world, 1));
-            let delete = Ask { if_match: Some(1), ..Ask::new("DELETE", &path) };
-            ask_until(&world, 2, delete.clone(), &[200]).await?;
-            if knows(1) {
-                return Err("the upgrade reached the leader of shard 1".to_owned());
-            }
-            ask_until(&world, 2, Ask::put(path, json!({"total": 10})), &[201]).await?;
-            match ask_until(&world, 2, delete, &[200, 412]).await?.status {
-                412 => Ok(()),
-                _ => Err("a repeated deletion took the item's successor".to_owned()),
-            }
-        };
-        join(world.carry_out(0, Ask::new("POST", "/admin/v1/cluster/upgrade")), delete_twice)
-            .await
-            .1
-    })
-}
-
 /// Makes each machine the leader of the shard with its index.
 async fn spread_leaders(world: &Arc<World>) -> Result<(), String> {
     for shard in 0..world.plan.shards {
@@ -110,15 +77,4 @@ async fn spread_leaders(world: &Arc<World>) -> Result<(), String> {
     }
     runtime::sleep(Duration::from_millis(300)).await;
     Ok(())
-}
-
-/// Polls more often than a packet can travel, for a second at most.
-async fn wait_for(condition: impl Fn() -> bool) -> Result<(), String> {
-    for _ in 0..20_000 {
-        if condition() {
-            return Ok(());
-        }
-        runtime::sleep(Duration::from_micros(50)).await;
-    }
-    Err("the upgrade does not proceed".to_owned())
 }

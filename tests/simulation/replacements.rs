@@ -90,7 +90,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 /// last buyers ask for one unit more than all that are free, which include their own.
 pub(super) fn outage(seed: u64, trace: Trace) -> Verdict {
     const DUE: u64 = 300;
-    let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::bare(seed, 1, Vec::new()) };
+    let plan = Plan::bare(seed, 1, Vec::new());
     play_plan(plan, trace, async |world: Arc<World>| {
         let stop = AtomicBool::new(false);
         let sale = ChangeSale::watch(&world, &stop, &[(SPREAD, DUE + 1)]);

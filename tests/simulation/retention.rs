@@ -71,7 +71,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 /// restart between their entries. With an odd one, the idle leader must do the forgetting alone.
 pub(super) fn shortened(seed: u64, trace: Trace) -> Verdict {
     let mut plan = Plan::bare(seed, 1, vec![ticket(1_000, 1)]);
-    (plan.checkpoint_interval_ms, plan.schema) = (CHECKPOINT_MS, SchemaVersion::NEWEST.0);
+    plan.checkpoint_interval_ms = CHECKPOINT_MS;
     play_plan(plan, trace, async |world: Arc<World>| {
         let hold = json!({"ttl_ms": 60_000, "max_lifetime_ms": 60_000});
         let create = Ask::put("/v1/items/daily", json!({"total": 10_000, "hold": hold}));

@@ -23,7 +23,6 @@ const PROMISE: Duration = Duration::from_secs(10);
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
     let mut plan = Plan::bare(seed, 2, vec![ticket(1_000, 1)]);
-    plan.schema = SchemaVersion::NEWEST.0;
     play_plan(plan, trace, async |world: Arc<World>| {
         revoke_behind_a_partition(&world).await?;
         revoke_during_a_replacement(&world).await?;

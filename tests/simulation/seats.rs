@@ -49,7 +49,7 @@ struct Sale<'a> {
 }
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
-    let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::draw(seed, &Cut::default()) };
+    let plan = Plan::draw(seed, &Cut::default());
     super::run_with(plan, &Cut::default(), trace, |world, stop| async move {
         decided(&world, &Ask::put(ITEM, json!({"total": 0})), &[200, 201]).await?;
         for number in 0..SECTIONS {

@@ -26,7 +26,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     let first = (seed % count as u64) as usize;
     plan.kinds.extend((first..first + count).step_by(9).map(|at| Kind::ALL[at % count]));
     let (faults, operators) = (plan.faults.max(12), plan.operators.max(6));
-    Plan { schema: SchemaVersion::NEWEST.0, faults, operators, ..plan }
+    Plan { faults, operators, ..plan }
 }
 
 /// Runs `work` beside the nemesis. Then heals the world, and waits until every shard commits.

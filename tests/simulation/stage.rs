@@ -50,7 +50,6 @@ pub(crate) const SCENES: [(&str, Scene); 51] = [
     ("slow-links", super::slow_links::scene),
     ("item-lifecycle", super::lifecycle::scene),
     ("stale-layout", super::recreation::stale_layout),
-    ("missed-upgrade", super::recreation::missed_upgrade),
     ("late-vote", super::late_vote::scene),
     ("far-regions", super::far_regions::scene),
     ("moved-floors", super::floors::scene),

@@ -56,7 +56,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 /// All holds and some waits run out while the cluster is down. Serving the list then takes many
 /// entries, and in most seeds newcomers compete with it.
 pub(super) fn outage(seed: u64, trace: Trace) -> Verdict {
-    let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::bare(seed, 1, Vec::new()) };
+    let plan = Plan::bare(seed, 1, Vec::new());
     let plan = Plan { checkpoint_interval_ms: [300, 30_000][(seed / 2 % 2) as usize], ..plan };
     play_plan(plan, trace, async |world: Arc<World>| {
         // Either the sweeps or the offers are the larger part of the work.

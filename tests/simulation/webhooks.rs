@@ -117,7 +117,7 @@ pub(super) fn removal(seed: u64, trace: Trace) -> Verdict {
 
 fn bare_plan(seed: u64, shards: u16) -> Plan {
     let plan = Plan::bare(seed, shards, vec![ticket(10, shards)]);
-    Plan { schema: SchemaVersion::NEWEST.0, sends_webhooks: true, ..plan }
+    Plan { sends_webhooks: true, ..plan }
 }
 
 /// Sets the webhooks, and returns the cursor at which all of them start.

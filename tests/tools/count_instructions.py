@@ -138,7 +138,7 @@ def count(binary: str, cases: list[str], profile: Path) -> list[float]:
     pipes = f"--vgdb-prefix={profile}"
     tool = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={profile}", pipes]
     # Without fair scheduling, a thread that spins can double the count.
-    command = [*tool, "--fair-sched=yes", binary, "serve", "--dev", "--shop", *settings]
+    command = [*tool, "--fair-sched=yes", binary, "serve", "--dev", *settings]
     counts = []
     with (
         TemporaryDirectory() as data,

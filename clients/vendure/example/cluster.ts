@@ -18,12 +18,12 @@ export class Cluster {
   }
 
   /** Runs the binary that the variable BINARY names. */
-  static async start(founding = "--shop"): Promise<Cluster> {
+  static async start(...founding: string[]): Promise<Cluster> {
     const binary = process.env.BINARY ?? "";
     if (!existsSync(binary)) throw new Error(`no file "${binary}": set BINARY to holdfast's path`);
     const cluster = new Cluster(resolve(binary), await freePorts(6));
     cluster.startMissing();
-    const init = ["cluster", "init", "--nodes", cluster.urls.join(), founding];
+    const init = ["cluster", "init", "--nodes", cluster.urls.join(), ...founding];
     await cluster.nodes[0]?.ready("Holdfast", () => succeeds(cluster.call(...init)));
     return cluster;
   }

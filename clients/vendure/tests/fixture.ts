@@ -27,8 +27,8 @@ export let alone: Fixture;
 export async function openShops(): Promise<void> {
   const build = process.env.PLUGIN === "released" ? RELEASED : undefined;
   const settings = { build, extension: join(__dirname, "warehouse.js") };
-  // Without `--shop`, a cart can cross shards, which is the harder case for the plugin.
-  const cluster = Cluster.start("--shards=2");
+  // With homes by item, a cart can cross shards, which is the harder case for the plugin.
+  const cluster = Cluster.start("--homes=item", "--shards=2");
   const open = async () => new Fixture(await Shop.open(settings, cluster));
   [the, alone] = await Promise.all([open(), open()]);
   shop = the.shop;

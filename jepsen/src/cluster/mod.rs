@@ -55,7 +55,7 @@ pub(crate) struct ClusterPlan {
     pub(crate) isolation: Isolation,
     /// Whether the nodes require TLS and tokens.
     pub(crate) secure: bool,
-    /// Whether the cluster is founded with `--shop`.
+    /// Whether the cluster is a shop, with homes by tenant.
     pub(crate) is_shop: bool,
     /// How far the clock of a new node is behind, in ms. This needs libfaketime.
     pub(crate) past_ms: u64,
@@ -240,7 +240,9 @@ impl Cluster {
         let plan = self.plan.scratch.join("init.json");
         let plan = plan.to_string_lossy();
         let arguments = ["cluster", "init", "--shards", &shards, "--plan", &plan, "--nodes", &urls];
-        let arguments = [&arguments, self.plan.is_shop.then_some("--shop").as_slice()].concat();
+        // Release 0.1.1 needs --shop, and lacks --homes.
+        let homes: &[&str] = if self.plan.is_shop { &["--shop"] } else { &["--homes", "item"] };
+        let arguments = [&arguments[..], homes].concat();
         match &self.roster.security {
             Some(security) => security.operate(&urls, &arguments).await?,
             None => tool::run(&binary, &arguments).await?,

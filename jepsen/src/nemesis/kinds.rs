@@ -60,7 +60,7 @@ faults! {
     Ring "ring" Network "each node reaches only its neighbours (5 nodes)";
     Flapping "flapping" Network "the leader is cut off and back several times a second";
     Loss "loss" Network "15 to 40 % of the packets between nodes are dropped";
-    PartShard "part-shard" Network "one shard loses its majority, and no other does (--shop)";
+    PartShard "part-shard" Network "one shard loses its majority, and no other does (in a shop)";
     KillOne "kill-one" Process "kill -9 of any node";
     KillLeader "kill-leader" Process "kill -9 of the leader";
     KillAll "kill-all" Process "kill -9 of all nodes at once";
@@ -177,7 +177,7 @@ impl Fault {
     /// Returns why the fault makes no sense in such a cluster, on any machine.
     pub(crate) fn misfit(self, plan: &ClusterPlan) -> Option<&'static str> {
         if self == Fault::PartShard && !(plan.is_shop && plan.shards > 1) {
-            return Some("needs --shop and several shards");
+            return Some("needs a shop and several shards");
         }
         (matches!(self, Fault::Ring | Fault::OneFollower) && plan.nodes < 5)
             .then_some("needs 5 nodes")

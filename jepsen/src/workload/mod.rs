@@ -143,7 +143,7 @@ impl Workload {
             Workload::Orders => {
                 "orders are edited, paid late, recorded, changed, shipped and returned"
             }
-            Workload::OldOrders => "with --shop: old orders are filed, read and recalled",
+            Workload::OldOrders => "in a shop: old orders are filed, read and recalled",
             Workload::Collapse => "a spread item with a limit is collapsed while it sells out",
         }
     }

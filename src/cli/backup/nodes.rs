@@ -138,10 +138,9 @@ impl BackupNodes {
         from: UnixMs,
         every: Option<Duration>,
     ) -> impl Future<Output = bool> + Send + use<> {
-        let body = json!({"cluster_id": uuid_hex(&cluster_id), "from": Timestamp(from.0)});
-        let mut paced = body.clone();
+        let mut body = json!({"cluster_id": uuid_hex(&cluster_id), "from": Timestamp(from.0)});
         if let Some(every) = every {
-            paced["every_ms"] = json!(every.as_millis() as u64);
+            body["every_ms"] = json!(every.as_millis() as u64);
         }
         let client = |url: &String| self.global.client_for(std::slice::from_ref(url)).ok();
         let clients: Vec<Client> = self.urls().iter().filter_map(client).collect();
@@ -149,14 +148,8 @@ impl BackupNodes {
             let path = Route::NoteBackup.path();
             let deadline = now() + ATTEMPT_MIN / 2;
             let body = &body;
-            let paced = &paced;
             let tell = |client: Client| async move {
-                let send = |body| client.send(Method::POST, path, Some(body), None, deadline);
-                match send(paced).await {
-                    // An older node does not know `every_ms`.
-                    Err(CallError::Refused(it)) if it.status == 422 => send(body).await.is_ok(),
-                    sent => sent.is_ok(),
-                }
+                client.send(Method::POST, path, Some(body), None, deadline).await.is_ok()
             };
             join_all(clients.into_iter().map(tell)).await.contains(&true)
         }

@@ -77,23 +77,23 @@ pub(super) enum Workload {
     Seats,
     /// Carts of three items beside single holds, and a race of crossing carts (see --only).
     Carts,
-    /// An ordinary shop: the highest rate of orders whose p99 stays under 50 ms. With --shop it
-    /// sells through /v1/orders, otherwise as single holds and carts.
+    /// An ordinary shop: the highest rate of orders whose p99 stays under 50 ms. On a shop that
+    /// --cluster founds, it sells through /v1/orders, otherwise as single holds and carts.
     Shop,
-    /// Each of `--buyers` orders one of `--total` units, and the winners pay (needs --cluster,
-    /// implies --shop). If it sells out, reports when, and waits up to a minute to measure the
+    /// Each of `--buyers` orders one of `--total` units, and the winners pay (needs
+    /// --cluster). If it sells out, reports when, and waits up to a minute to measure the
     /// memory that is left behind.
     Rush,
     /// Find the capacity, then let buyers arrive at multiples of it (`--loads`). They order, pay,
-    /// confirm, and retry like older clients. Reports the sales of each phase (implies --shop).
+    /// confirm, and retry. Reports the sales of each phase.
     Overload,
 }
 
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
-  holdfast bench shop --shop --cluster 3
-  holdfast bench shop --shop --cluster 3 --client-batching --duration 3 \\
-      --against 'shop --shop --cluster 3 --client-unbatched'
+  holdfast bench shop --cluster 3
+  holdfast bench shop --cluster 3 --client-batching --duration 3 \\
+      --against 'shop --cluster 3 --client-unbatched'
   holdfast bench rush --cluster 3
   holdfast bench overload --cluster 3 --starve 8
   holdfast bench overload --cluster 3 --starve 8 --loads 2,0.5 --tls --kill-leader
@@ -124,6 +124,7 @@ pub(super) enum Workload {
 
 Exits 1, and reports no figures, when the units do not add up afterwards or an acknowledged hold is
 missing. Use a release build.")]
+#[command(group(clap::ArgGroup::new("founding").args(["homes", "shop"]).requires("cluster")))]
 pub(super) struct Bench {
     /// The workload to run.
     #[arg(value_enum, default_value_t = Workload::Unary)]
@@ -228,10 +229,8 @@ pub(super) struct Bench {
     /// Start a local cluster with this many nodes, and stop it afterwards.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u16).range(1..=7))]
     cluster: Option<u16>,
-    /// Found the local cluster with --shop: all items of a tenant share a shard. The `shop`
-    /// workload then sells through /v1/orders.
-    #[arg(long, requires = "cluster")]
-    shop: bool,
+    #[command(flatten)]
+    homes: crate::cluster::HomesArgs,
     /// Number of shards of the local cluster.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,

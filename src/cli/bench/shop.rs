@@ -5,8 +5,8 @@
 //! short trial must then pass one of the whole duration. Each trial opens its connections in a
 //! warm-up.
 //!
-//! Only a cluster that the run founds with `--shop` gets `/v1/orders`. Any other gets the same
-//! items as single holds and carts: its schema may lack orders, and its order book may be in use.
+//! Only a shop that the run founds gets `/v1/orders`. Any other cluster gets the same items as
+//! single holds and carts, because its order book may be in use.
 
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use super::verdict::require_no_faults;
 use super::{Bench, Workload, run};
 use crate::output::format::{duration, grouped};
 use crate::{CliError, GlobalArgs};
+use holdfast_ledger::HomeRule;
 
 /// The time within which 99 in 100 orders must be confirmed.
 const ORDER_TIME_MAX: Duration = Duration::from_millis(50);
@@ -77,7 +78,6 @@ impl RateSearch<'_> {
 pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
     if bench.orders || matches!(bench.mode, Workload::Rush | Workload::Overload) {
         bench.goods = Goods::OneLine;
-        bench.shop = true;
     }
     if bench.mode != Workload::Shop {
         return Ok(());
@@ -87,7 +87,8 @@ pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
         let rule = format!("`shop` needs at least {CART_ITEMS} --items, and takes none of {flags}");
         return Err(CliError::Usage(rule));
     }
-    bench.goods = if bench.shop { Goods::Orders } else { Goods::HoldsAndCarts };
+    let is_own_shop = bench.cluster.is_some() && bench.homes.chosen() != Some(HomeRule::Item);
+    bench.goods = if is_own_shop { Goods::Orders } else { Goods::HoldsAndCarts };
     bench.any_node = bench.any_node || !bench.uses_client();
     Ok(())
 }

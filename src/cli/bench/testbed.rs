@@ -59,7 +59,7 @@ impl<'a> Testbed<'a> {
             let spec = LocalSpec {
                 nodes,
                 shards,
-                is_shop: bench.shop,
+                rule: bench.homes.chosen(),
                 data,
                 http_port: None,
                 set,

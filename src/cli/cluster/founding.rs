@@ -1,45 +1,88 @@
 //! The two choices of a founding that cannot change later: the shards, and the homes of items.
 
-use holdfast_ledger::{HomeRule, Homes};
+use clap::{Args, ValueEnum};
+use holdfast_ledger::{HomeRule, Homes, SchemaVersion};
 use holdfast_server::config::{ClusterSection, ItemHomes};
 
 use crate::CliError;
 use crate::status::view::NodeView;
 
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub(crate) struct HomesArgs {
+    /// With `tenant`, the default, all items of a tenant share a shard, and old sales move into the
+    /// history. With `item`, each item's name chooses its shard, and a shop has fewer abilities.
+    #[arg(long, value_name = "RULE")]
+    homes: Option<HomesWord>,
+    /// The same as --homes tenant.
+    #[arg(long, conflicts_with = "homes")]
+    shop: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum HomesWord {
+    Tenant,
+    Item,
+}
+
+impl HomesArgs {
+    /// Returns the rule that the flags spell out.
+    pub(crate) fn chosen(self) -> Option<HomeRule> {
+        match self.homes {
+            Some(HomesWord::Item) => Some(HomeRule::Item),
+            Some(HomesWord::Tenant) => Some(HomeRule::Tenant),
+            None => self.shop.then_some(HomeRule::Tenant),
+        }
+    }
+}
+
 /// The choices that a user has spelt out. Only these are compared with an existing cluster.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FoundingChoice {
     pub(crate) shards: Option<u16>,
-    pub(crate) is_shop: bool,
+    pub(crate) rule: Option<HomeRule>,
 }
 
 impl FoundingChoice {
+    /// Returns the choice of settings that no file has supplied.
+    pub(crate) fn of_settings(settings: &ClusterSection) -> FoundingChoice {
+        let rule = (settings.homes == ItemHomes::Item).then_some(HomeRule::Item);
+        FoundingChoice { shards: None, rule }
+    }
+
     /// Returns the homes of a new cluster.
-    pub(super) fn homes(self, proposed: &ClusterSection) -> Homes {
-        let is_shop = self.is_shop || proposed.homes == ItemHomes::Tenant;
-        let rule = if is_shop { HomeRule::Tenant } else { HomeRule::Item };
-        Homes { shards: self.shards.unwrap_or(proposed.shards), rule }
+    ///
+    /// # Errors
+    ///
+    /// [`CliError::Usage`] if only a file asks for homes by item. Every copy of the configuration
+    /// of 0.1.1 does, whether its owner has chosen that or not.
+    pub(super) fn homes(self, proposed: &ClusterSection) -> Result<Homes, CliError> {
+        if self.rule.is_none() && proposed.homes == ItemHomes::Item {
+            return Err(CliError::Usage(format!(
+                "the file of --config has `homes = \"item\"`, the default of 0.1.1. Such a cluster \
+                 lacks:\n  - {}\nRemove that line to found a shop, or add --homes item; nothing \
+                 was changed",
+                SHOP_ABILITIES.join("\n  - ")
+            )));
+        }
+        let rule = self.rule.unwrap_or(HomeRule::Tenant);
+        Ok(Homes { shards: self.shards.unwrap_or(proposed.shards), rule })
     }
 }
 
-/// Refuses unless every node can follow the rule, before the first one is adopted.
-pub(super) fn require_rule(
-    rule: HomeRule,
-    nodes: &[String],
-    views: &[Option<NodeView>],
-) -> Result<(), CliError> {
-    let needed = rule.since().0;
+/// Refuses a node that could not sell in the new cluster, before the first one is adopted.
+pub(super) fn require_schema(nodes: &[String], views: &[Option<NodeView>]) -> Result<(), CliError> {
+    let needed = SchemaVersion::OLDEST_SERVED.0;
     let reads = |view: &Option<NodeView>| view.as_ref().map_or(1, NodeView::newest_schema);
     let older = nodes.iter().zip(views).find(|(_, view)| reads(view) < needed);
     older.map_or(Ok(()), |(url, _)| {
         Err(CliError::Usage(format!(
-            "--shop needs schema version {needed}, which {url} does not read. Install this build \
-             there, or remove its `node.schema_max`; nothing was changed"
+            "a new cluster needs schema version {needed}, which {url} does not read. Install this \
+             build there; nothing was changed"
         )))
     })
 }
 
-/// The abilities that need all items of a tenant on one shard, as `docs/reference/older.md` lists
+/// The abilities that need all items of a tenant on one shard, as `docs/operating/regroup.md` lists
 /// them.
 pub(crate) const SHOP_ABILITIES: [&str; 8] = [
     "the list of orders to ship",
@@ -52,13 +95,13 @@ pub(crate) const SHOP_ABILITIES: [&str; 8] = [
     "the history of old sales, which are forgotten after their retention",
 ];
 
-/// Says what a shop lacks in a cluster with these homes, if anything. `remedy` gets it `--shop`.
-pub(crate) fn lacking(homes: Homes, remedy: &str) -> Option<String> {
+/// Says what a shop lacks in a cluster with these homes, if anything.
+pub(crate) fn lacking(homes: Homes) -> Option<String> {
     (!homes.keeps_tenants_whole()).then(|| {
         let abilities = SHOP_ABILITIES.join("\n  - ");
         format!(
-            "note: without --shop, orders sell more slowly, and this cluster lacks:\n  - \
-             {abilities}\n{remedy}"
+            "note: with homes by item, orders sell more slowly, and this cluster lacks:\n  - \
+             {abilities}\n`holdfast regroup` makes it a shop"
         )
     })
 }

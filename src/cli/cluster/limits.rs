@@ -28,7 +28,7 @@ const OWN_RETENTION: &str = "to prevent that, give such an item its own retentio
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").multiple(true))]
 pub(crate) struct LimitsArgs {
-    /// The most items of each shard; with --shop, this times the number of shards. An item takes
+    /// The most items of each shard; in a shop, this times the number of shards. An item takes
     /// every node about 1.7 KB.
     #[arg(long, value_name = "N", group = "change",
         value_parser = clap::value_parser!(u64).range(1..=ITEMS_PER_SHARD_MAX))]

@@ -26,7 +26,7 @@ use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
-pub(super) use self::founding::{FoundingChoice, SHOP_ABILITIES, lacking};
+pub(super) use self::founding::{FoundingChoice, HomesArgs, SHOP_ABILITIES, lacking};
 use self::plan::{InitPlan, load_or_create};
 use super::output::format::listed;
 use super::output::progress::spinner;
@@ -43,11 +43,11 @@ const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) enum ClusterVerb {
     /// Create a cluster from running, empty nodes.
     #[command(after_help = "Example (three terminals run `holdfast serve` with n1 ... n3.toml):
-  holdfast cluster init --shop --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
+  holdfast cluster init --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 
 Safe to repeat: the plan file keeps the cluster's identity between runs.")]
     Init(Init),
-    /// Upgrade the cluster to the next schema version, once every node supports it. This cannot be
+    /// Upgrade the cluster to the newest schema version that every node reads. This cannot be
     /// undone.
     #[command(after_help = "Examples:
   holdfast cluster upgrade --dry-run
@@ -71,10 +71,8 @@ pub(super) struct Init {
     /// Base URLs of all nodes, in id order. Three nodes tolerate one failure, five tolerate two.
     #[arg(long, required = true, value_delimiter = ',', value_name = "URL")]
     nodes: Vec<String>,
-    /// Keep all items of a tenant on one shard, so that orders can be edited and exchanged.
-    /// A hot item can still be spread. Like `cluster.homes = "tenant"`.
-    #[arg(long)]
-    shop: bool,
+    #[command(flatten)]
+    homes: HomesArgs,
     /// Number of shards. Only `holdfast regroup` adds more later, and only until the first sale
     /// is filed in the history. Default: from --config, or 4.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
@@ -99,11 +97,14 @@ impl ClusterVerb {
                 return Ok(());
             }
         };
-        let proposed = NodeConfig::load(init.config.as_deref(), std::env::vars(), [])
-            .map_err(|e| CliError::Usage(e.to_string()))?
-            .cluster;
+        let load = |file| {
+            let config = NodeConfig::load(file, std::env::vars(), []);
+            config.map(|it| it.cluster).map_err(|e| CliError::Usage(e.to_string()))
+        };
+        let proposed = load(init.config.as_deref())?;
         let shards = init.shards.or(init.config.is_some().then_some(proposed.shards));
-        let choice = FoundingChoice { shards, is_shop: init.shop };
+        let of_environment = load(None).ok().and_then(|it| FoundingChoice::of_settings(&it).rule);
+        let choice = FoundingChoice { shards, rule: init.homes.chosen().or(of_environment) };
         wiped::refuse_members(&global, &init.nodes).await?;
         let InitResult { cluster_id, homes: homes @ Homes { shards, rule }, is_new } =
             initialise(&global, &init.nodes, choice, proposed, &init.plan).await?;
@@ -117,11 +118,9 @@ impl ClusterVerb {
         }
         super::output::commands::direct_to(init.nodes[0].clone());
         console.message("the cluster is ready");
-        let remedy = "To change that, stop the nodes, delete their data directories, and run this \
-                      command with --shop. To keep data, use `holdfast regroup`";
         let fixed = "note: only `holdfast regroup` adds shards, and their number is final once the \
                      first sale is filed in the history";
-        console.message(lacking(homes, remedy).as_deref().unwrap_or(fixed));
+        console.message(lacking(homes).as_deref().unwrap_or(fixed));
         if init.nodes.len() < 3 {
             console.message("it pauses if a node fails: grow it to three with `holdfast node add`");
         }
@@ -163,8 +162,6 @@ pub(super) async fn initialise(
     mut proposed: ClusterSection,
     plan_file: &Path,
 ) -> Result<InitResult, CliError> {
-    let homes = choice.homes(&proposed);
-    proposed.shards = homes.shards;
     let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
         return Err(CliError::Usage("a node is listed twice".into()));
@@ -182,11 +179,13 @@ pub(super) async fn initialise(
     if let Some(cluster_id) = founded {
         bar.finish_and_clear();
         let views: Vec<&NodeView> = views.iter().flatten().collect();
-        let homes = check_same_cluster(&views, choice.shards, homes.rule)?;
+        let homes = check_same_cluster(&views, choice.shards, choice.rule)?;
         wait_for_leaders(&clients).await?;
         return Ok(InitResult { cluster_id, homes, is_new: false });
     }
-    founding::require_rule(homes.rule, nodes, &views)?;
+    let homes = choice.homes(&proposed)?;
+    proposed.shards = homes.shards;
+    founding::require_schema(nodes, &views)?;
     let plan = load_or_create(plan_file, nodes, settings(proposed), homes.rule)?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
     if let Some(cluster) = foreign {
@@ -243,7 +242,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<NodeView>>, CliE
 fn check_same_cluster(
     views: &[&NodeView],
     shards: Option<u16>,
-    rule: HomeRule,
+    rule: Option<HomeRule>,
 ) -> Result<Homes, CliError> {
     let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
@@ -265,8 +264,12 @@ fn check_same_cluster(
     if let Some(shards) = shards.filter(|shards| usize::from(*shards) != has) {
         differences.push(format!("it has {has} shards, not {shards}, and the count is fixed"));
     }
-    if !rule.is_implied() && view.homes != rule {
-        differences.push("it was founded without --shop, which `holdfast regroup` changes".into());
+    match rule.filter(|rule| *rule != view.homes) {
+        Some(HomeRule::Tenant) => {
+            differences.push("it has homes by item, which `holdfast regroup` changes".into());
+        }
+        Some(HomeRule::Item) => differences.push("it has homes by tenant".into()),
+        None => {}
     }
     if differences.is_empty() {
         return Ok(Homes { shards: u16::try_from(has).unwrap_or(u16::MAX), rule: view.homes });
@@ -377,8 +380,7 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<(), CliError> {
     Err(CliError::Unavailable(format!("the cluster was created but is not serving: {missing}")))
 }
 
-/// Upgrades a new cluster to the newest schema version that all its nodes support. This is safe
-/// because the cluster has no data from an older build.
+/// Upgrades a new cluster to the newest schema version that all its nodes support.
 async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     let Some(((_, first), others)) = clients.split_first() else { return Ok(()) };
     let view = NodeView::fetch(first).await?;
@@ -386,7 +388,11 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     for (_, client) in others {
         newest = newest.min(NodeView::fetch(client).await?.newest_schema());
     }
+    // A node of 0.1.1 goes up by one version at a time.
     for _ in view.active_schema()..newest {
+        if NodeView::fetch(first).await?.active_schema() >= newest {
+            break;
+        }
         upgrade_towards(first, newest).await?;
     }
     // A node uses the new version only after it has applied the upgrade.
@@ -458,16 +464,15 @@ mod tests {
             NodeView { node, nodes, shards: vec![Shard::default()], ..NodeView::default() }
         };
         let (one, two, three) = (view(1), view(2), view(3));
-        assert!(check_same_cluster(&[&three, &two, &one], Some(1), HomeRule::Item).is_ok());
-        assert!(check_same_cluster(&[&one, &two, &three], None, HomeRule::Item).is_ok());
-        let fewer =
-            check_same_cluster(&[&one, &two], None, HomeRule::Item).expect_err("two of three");
+        assert!(check_same_cluster(&[&three, &two, &one], Some(1), None).is_ok());
+        assert!(check_same_cluster(&[&one, &two, &three], None, None).is_ok());
+        let fewer = check_same_cluster(&[&one, &two], None, None).expect_err("two of three");
         assert!(fewer.to_string().contains("node 3 at h:3"), "{fewer}");
-        let shards = check_same_cluster(&[&one, &two, &three], Some(8), HomeRule::Item)
-            .expect_err("other shards");
+        let shards =
+            check_same_cluster(&[&one, &two, &three], Some(8), None).expect_err("other shards");
         assert!(shards.to_string().contains("1 shards") && shards.exit_code() == 2, "{shards}");
         let stopped = NodeView { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
-        let stopped = check_same_cluster(&[&stopped], None, HomeRule::Item).expect_err("no part");
+        let stopped = check_same_cluster(&[&stopped], None, None).expect_err("no part");
         assert!(stopped.to_string().contains("its log"), "{stopped}");
     }
 }

@@ -17,8 +17,6 @@ pub(super) struct InitPlan {
     pub(super) cluster_id: String,
     pub(super) nodes: Vec<String>,
     pub(super) settings: ClusterSettings,
-    /// The plan of an older build has none.
-    #[serde(default)]
     pub(super) homes: HomeRule,
 }
 
@@ -33,11 +31,11 @@ pub(super) fn load_or_create(
         let plan: InitPlan = read_file(file)?;
         if plan.nodes != nodes || plan.settings.shards != settings.shards || plan.homes != homes {
             let message = format!(
-                "an earlier run offered {} with {} shards, {} --shop; run that again, or remove \
-                 the file if no node has adopted it",
+                "an earlier run offered {} with {} shards and --homes {}; run that again, or \
+                 remove the file if no node has adopted it",
                 plan.nodes.join(","),
                 plan.settings.shards,
-                if plan.homes.is_implied() { "without" } else { "and" }
+                plan.homes.word()
             );
             return Err(CliError::file(file, message));
         }

@@ -21,13 +21,13 @@ use seats::HallSale;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  holdfast demo --shop                    # runs until Ctrl-C, so that you can try it with curl
-  holdfast demo --shop --live             # keeps selling, for the dashboard in your browser
-  holdfast demo --shop --crowd            # 100,000 buyers, a draw and a waiting list
-  holdfast demo --shop --http-port 8101   # on ports 8101 to 8103
-  holdfast demo --shop --seats            # sells a hall, and draws it while it fills
-  holdfast demo --shop --regions          # two linked clusters, a cut, and the last units crossing
-  holdfast demo --shop --once --json      # for scripts: sells, audits, exits 0
+  holdfast demo                    # runs until Ctrl-C, so that you can try it with curl
+  holdfast demo --live             # keeps selling, for the dashboard in your browser
+  holdfast demo --crowd            # 100,000 buyers, a draw and a waiting list
+  holdfast demo --http-port 8101   # on ports 8101 to 8103
+  holdfast demo --seats            # sells a hall, and draws it while it fills
+  holdfast demo --regions          # two linked clusters, a cut, and the last units crossing
+  holdfast demo --once --json      # for scripts: sells, audits, exits 0
 The leader is killed (kill -9) in the middle of the sale unless --no-kill is given.")]
 pub(super) struct Demo {
     /// Number of nodes.
@@ -50,9 +50,8 @@ pub(super) struct Demo {
     /// higher. Default: 7101, with free ports replacing any that are in use.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     http_port: Option<u16>,
-    /// Keep all items of a tenant on one shard, so that orders can be edited and exchanged.
-    #[arg(long)]
-    shop: bool,
+    #[command(flatten)]
+    homes: super::cluster::HomesArgs,
     /// Number of shards.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,
@@ -149,7 +148,7 @@ impl Demo {
         let wanted = LocalSpec {
             nodes: self.nodes,
             shards: self.shards,
-            is_shop: self.shop,
+            rule: self.homes.chosen(),
             data: self.data,
             http_port: self.http_port,
             set: if self.crowd { crowd::node_settings() } else { Vec::new() },

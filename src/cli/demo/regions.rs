@@ -50,7 +50,7 @@ pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError>
         let wanted = LocalSpec {
             nodes: demo.nodes,
             shards: demo.shards,
-            is_shop: demo.shop,
+            rule: demo.homes.chosen(),
             data: demo.data.as_ref().map(|data| data.join(name)),
             http_port: demo.http_port.map(|port| port + offset),
             set: Vec::new(),

@@ -33,7 +33,7 @@ pub(crate) struct AdjustArgs {
     #[arg(long, value_name = "UNITS", allow_negative_numbers = true, conflicts_with = "set_total")]
     delta: Option<i64>,
     /// With a negative --delta: refuse unless the units are available and on the shelf. Use it to
-    /// move units in a cluster without --shop, which lacks `item move`.
+    /// move units in a cluster with homes by item, which lacks `item move`.
     #[arg(long, requires = "delta", conflicts_with_all = ["set_total", "shelf"])]
     only_free: bool,
     /// The region whose quota changes too. Required to remove units from an item with several

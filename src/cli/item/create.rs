@@ -151,12 +151,7 @@ fn has_floors(requested: &Value) -> bool {
 }
 
 async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {
-    match client.sections(item).await {
-        Ok(sections) => Ok(!sections.is_empty()),
-        // An older node does not have the route.
-        Err(CallError::Refused(_)) => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(!client.sections(item).await?.is_empty())
 }
 
 /// The differences between an existing item and the request.

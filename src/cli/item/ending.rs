@@ -6,11 +6,10 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::api::LIST_LIMIT_MAX;
-use holdfast_client::{CallError, Client, ItemInfo, Reservation, path_segment};
+use holdfast_client::{CallError, Client, Reservation, path_segment};
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
-use unicode_normalization::UnicodeNormalization;
 
 use super::mode;
 use super::outline::{ListedName, decode_item, parts_of, read_stock};
@@ -236,21 +235,8 @@ pub(super) async fn bundles_with(
 ) -> Result<BTreeSet<String>, CliError> {
     let mut names = BTreeSet::new();
     let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}&includes={}", path_segment(part));
-    let listed = for_each_listed(client, &path, async |row| {
+    for_each_listed(client, &path, async |row| {
         names.insert(decode::<ListedName>(row)?.item);
-        Ok(())
-    });
-    match listed.await {
-        // An older node lacks the parameter, so all definitions must be read.
-        Err(CliError::Refused(problem)) if problem.status == 400 => {}
-        listed => return listed.map(|()| names),
-    }
-    let part: String = part.nfc().collect();
-    for_each_listed(client, &format!("/v1/items?limit={LIST_LIMIT_MAX}"), async |item| {
-        let ItemInfo { item, includes, .. } = decode_item(item)?;
-        if includes.iter().any(|it| it.item == part) {
-            names.insert(item);
-        }
         Ok(())
     })
     .await?;

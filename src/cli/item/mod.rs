@@ -144,13 +144,13 @@ hall.json:
   holdfast item availability mug    # shows shipped 4 and revision 7
   holdfast item count mug --on-hand 3 --shipped 4 --if-match 7")]
     Count(adjustments::ShelfCountArgs),
-    /// Move free units from one item to another, in one step. Needs a --shop cluster.
+    /// Move free units from one item to another, in one step.
     ///
     /// The parts of a bundle do not follow it: move each of them too.
     #[command(after_help = "Example:
   holdfast item move mug/berlin mug/lyon --quantity 5 --reason 'van 12' --key van-12")]
     Move(moving::MoveItemArgs),
-    /// Add the units of a delivery note, all or none. Needs a --shop cluster.
+    /// Add the units of a delivery note, all or none.
     ///
     /// The note is a CSV file with the columns `item` and `quantity`, or usual headers such as SKU
     /// and Qty. The command is safe to repeat: an item gets each --number once.

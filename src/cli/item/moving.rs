@@ -63,8 +63,7 @@ pub(super) fn joint_failure(error: CallError, instead: &str) -> CliError {
     if problem.reason_code() != Some("several-shards") {
         return CliError::Refused(problem);
     }
-    let detail = format!(
-        "this needs a cluster founded with --shop, or `holdfast regroup`. Here, {instead}."
-    );
+    let detail =
+        format!("this needs homes by tenant, which `holdfast regroup` gives. Here, {instead}.");
     CliError::Refused(Problem { detail, ..problem })
 }

@@ -17,14 +17,9 @@ pub(crate) async fn find_item(client: &Client, item: &str) -> Result<Option<Item
     client.find(&item_path(item, "")).await?.as_ref().map(decode_item).transpose()
 }
 
-/// Reads an availability or a row of stock. An older node's lacks two figures, which read as 0.
+/// Reads an availability or a row of stock.
 pub(super) fn decode_stock(body: &Value) -> Result<StockRow, CallError> {
-    let mut body = with_known_state::<SaleState>(body);
-    if let Some(figures) = body.as_object_mut() {
-        figures.entry("shipped").or_insert(0.into());
-        figures.entry("revision").or_insert(0.into());
-    }
-    decode(&body)
+    decode(&with_known_state::<SaleState>(body))
 }
 
 /// Reads the current figures. An item that does not exist has no units.
@@ -33,7 +28,7 @@ pub(crate) async fn read_stock(client: &Client, item: &str) -> Result<StockRow, 
     stock.as_ref().map_or(Ok(StockRow::default()), decode_stock)
 }
 
-/// The released enums cannot grow, so a newer node's state counts as paused.
+/// A state that only a newer node knows counts as paused.
 fn with_known_state<S: DeserializeOwned>(body: &Value) -> Value {
     let mut body = body.clone();
     if let Some(state) = body.get_mut("state").filter(|state| decode::<S>(state).is_err()) {

@@ -53,11 +53,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
 /// Adds the figures of each tracked item to its definition, and any other item's `short`.
 async fn add_shelves(client: &Client, items: &mut [Value]) -> Result<(), CallError> {
     let names = items.iter().map(decode).collect::<Result<Vec<ListedName>, _>>()?;
-    let stock = match client.stock(names.iter().map(|name| name.item.as_str())).await {
-        // An older node cannot be asked for items by name, and tracks none.
-        Err(CallError::Refused(problem)) if problem.status == 400 => return Ok(()),
-        stock => stock?,
-    };
+    let stock = client.stock(names.iter().map(|name| name.item.as_str())).await?;
     for (item, name) in items.iter_mut().zip(&names) {
         let Some(row) = stock.get(&name.item) else { continue };
         if row.on_hand.is_some() {

@@ -48,8 +48,8 @@ pub(super) struct LocalSpec {
     pub(super) nodes: u16,
     /// Number of shards.
     pub(super) shards: u16,
-    /// Whether the cluster is founded with `--shop`.
-    pub(super) is_shop: bool,
+    /// The rule for the homes of items, if the user has spelt it out.
+    pub(super) rule: Option<holdfast_ledger::HomeRule>,
     /// The data directory. `None` uses a temporary directory that is removed on drop.
     pub(super) data: Option<PathBuf>,
     /// The first HTTP port. `None` uses the default ports, or free ones.
@@ -167,11 +167,10 @@ impl LocalCluster {
         bar.finish_and_clear();
         let shards = Some(cluster.layout.shards);
         let plan = cluster.data.join("init.json");
-        let choice = cluster::FoundingChoice { shards, is_shop: wanted.is_shop };
+        let choice = cluster::FoundingChoice { shards, rule: wanted.rule };
         let made =
             cluster::initialise(global, &cluster.urls(), choice, Default::default(), &plan).await?;
-        cluster::lacking(made.homes, "Add the flag to try a shop")
-            .inspect(|it| console.message(it));
+        cluster::lacking(made.homes).inspect(|it| console.message(it));
         Ok(cluster)
     }
 
@@ -381,7 +380,7 @@ mod tests {
         let wanted = LocalSpec {
             nodes: 5,
             shards: 4,
-            is_shop: false,
+            rule: None,
             data: None,
             http_port: None,
             set: Vec::new(),

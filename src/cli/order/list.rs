@@ -17,7 +17,7 @@ pub(crate) struct OrderListArgs {
     /// List only the orders in this state.
     #[arg(long, value_parser = ["held", "sold", "released", "expired", "returned"])]
     state: Option<String>,
-    /// List the lines that have units to ship, the oldest order first. Needs a --shop cluster.
+    /// List the lines that have units to ship, the oldest order first.
     #[arg(long, conflicts_with = "state")]
     unshipped: bool,
     #[command(flatten)]

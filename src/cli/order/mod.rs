@@ -24,14 +24,14 @@ pub(super) enum OrderVerb {
   holdfast order place --buyer ann --reference o7 --line cap=1 --line concert=104.12.8,104.12.9
   holdfast order place --buyer ann --from mug/berlin,mug/lyon=2 --key o8-1   # safe to repeat")]
     Place(Box<place::PlaceOrderArgs>),
-    /// Replace all lines of an unpaid order. Needs a --shop cluster.
+    /// Replace all lines of an unpaid order.
     ///
     /// Give the whole new list: a line that you leave out is released. The order keeps its number
     /// and its deadline, and gets a new id. After a refusal the old order stands.
     #[command(after_help = "Example:
   holdfast order edit o7 --line cap=1 --line mug=3")]
     Edit(Box<place::EditOrderArgs>),
-    /// Take units of a paid order back and add lines, all or none. Needs a --shop cluster.
+    /// Take units of a paid order back and add lines, all or none.
     ///
     /// The order keeps its id. With the same --key, the command is safe to repeat, and a refusal is
     /// final: another attempt needs a new key.
@@ -39,7 +39,7 @@ pub(super) enum OrderVerb {
   holdfast order change o7 --return shirt/M=1 --line shirt/L=1 --key o7-c1
   holdfast order change o7 --return shirt/L=1:after-shipment:no-restock --return mug=1")]
     Change(Box<change::ChangeOrderArgs>),
-    /// Take sold units back, and sell others as a new order. Needs a --shop cluster.
+    /// Take sold units back, and sell others as a new order.
     #[command(after_help = "Examples:
   holdfast order exchange o7 --return shirt/M=1 --line shirt/L=1 --after-shipment
   holdfast order exchange o7 --return concert=104.12.8 --line concert=104.12.8 --buyer bob")]
@@ -80,7 +80,7 @@ After --unshipped, give `holdfast order ship` each order's id, line_count and un
   holdfast order confirm o7 --reference pay-81
   holdfast order confirm o7 --reacquire        # even after expiry, if stock remains")]
     Confirm {
-        /// If the order has expired, take all its units from stock again. Needs `--shop`.
+        /// If the order has expired, take all its units from stock again.
         #[arg(long)]
         reacquire: bool,
         /// Your reference of the payment, by which the order is found too.

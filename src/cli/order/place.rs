@@ -26,7 +26,7 @@ struct NewOrderArgs {
         required_unless_present = "choices")]
     lines: Vec<PurchaseLine>,
     /// A line from the first of up to 8 items that has its quantity, like mug/berlin,mug/lyon=2
-    /// (repeatable). Needs a --shop cluster.
+    /// (repeatable).
     #[arg(long = "from", value_name = "ITEMS=UNITS", value_parser = choice)]
     choices: Vec<PurchaseLine>,
     /// Your order number. An edit or an exchange keeps the old one by default.

@@ -137,7 +137,7 @@ fn order_detail(problem: &Problem) -> Option<String> {
         ),
         "hold-expired" if !is_reworded(problem) => format!(
             "the order expired at {}. If it is paid, repeat its checkout, which takes the units \
-             again. With --shop, `holdfast order confirm --reacquire` does that too, but only for \
+             again. In a shop, `holdfast order confirm --reacquire` does that too, but only for \
              a day. Release the order before you refund it or place a new one.",
             order.expires_at
         ),

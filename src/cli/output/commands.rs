@@ -143,7 +143,7 @@ mod tests {
             "holdfast access require@+ (docs/operating/access.md)",
             r"holdfast item adjust 'it'\''s, holdfast audit' --delta 2@+   # größer",
             "(holdfast audit --url https://n2:1+)\nholdfast --url https://n2:1 node replace 3+",
-            "holdfast cluster init --shop --nodes URL,URL,URL+",
+            "holdfast cluster init --nodes URL,URL,URL+",
             "use `holdfast hold`, `holdfast item adjust --delta` or `holdfast hold list --buyer`",
             "see `holdfast backup --help`, `holdfast doctor DIR` and `holdfast serve --dev`",
             "journalctl -u holdfast -n 50; this holdfast reads 8; /srv/holdfast status; holdfast ",

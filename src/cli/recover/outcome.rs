@@ -61,6 +61,7 @@ pub(crate) fn findings(recovery: &ClusterRecovery, kind: NewCluster) -> String {
         "Cluster {} had {items}, {} of them on sale, with {held} held and {sold} sold.",
         left.cluster_id, left.paused
     )];
+    lines.extend(recovery.upgrade_note().map(str::to_owned));
     lines.extend(history_lines(recovery));
     if let NewCluster::Restored { has_sales } | NewCluster::Closed { has_sales: has_sales @ true } =
         kind

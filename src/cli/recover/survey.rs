@@ -126,12 +126,7 @@ impl OldClusterSurvey {
                 format!("node {node} runs; {granting} of {all} shards grant")
             }
             (Some(id), None) => {
-                // An older build reports no lineage. A recovery keeps the shards and numbers its
-                // nodes above the old ones.
-                let is_later = |voter: &u64| left.members.iter().all(|old| old < voter);
-                let mut voters = shards.iter().flat_map(|shard| &shard.voters).chain([&node]);
-                let looks_related = shards.len() == left.shards.len() && voters.all(is_later);
-                if lineage.map_or(looks_related, |lineage| lineage == own) {
+                if lineage.is_some_and(|lineage| lineage == own) {
                     self.successor = Some(address.clone());
                 }
                 if left.given_up.iter().any(|dir| dir.cluster_id.as_ref() == Some(&id)) {

@@ -1,7 +1,7 @@
 //! Reads responses into types.
 //!
 //! Where the client has no type for a response, a verb declares the members that it reads. A
-//! member has a default if an older node may omit it. A misspelt one would then read as absent, so
+//! member has a default if a node may omit it. A misspelt one would then read as absent, so
 //! `fixtures` lets a test compare a type with the OpenAPI document.
 
 #[cfg(test)]

@@ -228,7 +228,7 @@ impl<'a> SalesRecorder<'a> {
                     }
                     self.items.extend(sold.iter().flat_map(items_of));
                 }
-                Err(CallError::Refused(problem)) if concerns_rows(&call, &problem) => {
+                Err(CallError::Refused(problem)) if concerns_rows(&problem) => {
                     call.rows.iter().for_each(|row| self.refuse(*row, &reason_of(&problem)));
                 }
                 Err(error) => return Err(error),
@@ -262,13 +262,9 @@ async fn send_in_order(
     results
 }
 
-/// Returns whether a refusal affects only this call. A cluster too old for refunds may take sales.
-fn concerns_rows(call: &SaleCallBody, problem: &Problem) -> bool {
-    match problem.reason_code() {
-        Some("scope") => false,
-        Some("schema-version") => call.key.is_none(),
-        _ => problem.status != 401,
-    }
+/// Returns whether a refusal affects only this call.
+fn concerns_rows(problem: &Problem) -> bool {
+    problem.reason_code() != Some("scope") && problem.status != 401
 }
 
 pub(super) fn items_of(sold: &Reservation) -> impl Iterator<Item = String> {

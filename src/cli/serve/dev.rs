@@ -122,10 +122,9 @@ async fn found(config: NodeConfig, url: &str, global: GlobalArgs) -> Result<(), 
     let credentials = CredentialArgs::new(token.exists().then_some(token), None);
     let own = GlobalArgs { url: vec![url.to_owned()], tenant: None, credentials, ..global };
     let plan = dir.join("init.json");
-    let made =
-        cluster::initialise(&own, &own.url, Default::default(), config.cluster, &plan).await?;
-    cluster::lacking(made.homes, "Add the flag to test a shop")
-        .inspect(|it| own.console().message(it));
+    let choice = cluster::FoundingChoice::of_settings(&config.cluster);
+    let made = cluster::initialise(&own, &own.url, choice, config.cluster, &plan).await?;
+    cluster::lacking(made.homes).inspect(|it| own.console().message(it));
     Ok(())
 }
 

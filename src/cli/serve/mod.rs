@@ -35,8 +35,8 @@ const SIGTERM: &str = "SIGTERM";
   HOLDFAST_NODE__DATA_DIR=/var/lib/holdfast holdfast serve --set http.listen=0.0.0.0:7101
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
-  holdfast serve --dev --shop
-  holdfast serve --dev --shop --set http.listen=0.0.0.0:7101 --set http.advertise=NAME:7101
+  holdfast serve --dev
+  holdfast serve --dev --set http.listen=0.0.0.0:7101 --set http.advertise=NAME:7101
 
 Without --dev, a new node is empty until `holdfast cluster init` creates a cluster with it, or
 --join adds it to a running cluster (`holdfast node add` prints the token).
@@ -50,13 +50,16 @@ pub(super) struct Serve {
     /// variables are ignored.
     #[arg(long, conflicts_with = "join")]
     dev: bool,
-    /// With --dev: keep all items of a tenant on one shard, so that orders can be edited and
-    /// exchanged. Like `--set cluster.homes=tenant`.
+    /// With --dev: found a shop, which is the default. `--set cluster.homes=item` is the other kind.
     #[arg(long, requires = "dev")]
     shop: bool,
     /// With --dev: the number of shards, like `--set cluster.shards=N`.
     #[arg(long, value_name = "N", requires = "dev")]
     shards: Option<u16>,
+    /// Start on data from before schema version 11. The node sells nothing until all nodes run this
+    /// way and `holdfast cluster upgrade` has run. Like `--set node.migrate=on`.
+    #[arg(long, conflicts_with = "dev")]
+    migrate: bool,
     /// The TOML configuration file. Without it, only defaults and the environment apply.
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CONFIG")]
     config: Option<PathBuf>,
@@ -98,6 +101,7 @@ impl Serve {
             self.set.extend(self.shop.then(|| ("cluster.homes".to_owned(), "tenant".to_owned())));
             return dev::run(self.set, self.stop_with_stdin, global);
         }
+        self.set.extend(self.migrate.then(|| ("node.migrate".to_owned(), "on".to_owned())));
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| CliError::Usage(e.to_string()))?;
         // A node that already has data in such a folder must go on starting.

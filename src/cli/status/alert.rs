@@ -13,7 +13,7 @@ pub(crate) struct StatusAlert {
     pub(super) what: String,
     pub(super) why: String,
     pub(super) act: String,
-    /// Older nodes report no kind. Only then do the words of `what` decide.
+    /// The alerts that this command adds have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) kind: Option<AlertKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,13 +62,7 @@ impl StatusAlert {
     }
 
     pub(super) fn is_about_quorum(&self) -> bool {
-        match self.kind {
-            Some(kind) => matches!(kind, AlertKind::NoQuorum | AlertKind::NoCommit),
-            None => {
-                self.what.ends_with("paused (quorum-lost)")
-                    || self.what.contains("no leader is known")
-            }
-        }
+        matches!(self.kind, Some(AlertKind::NoQuorum | AlertKind::NoCommit))
     }
 
     pub(super) fn is_silence_of(&self, node: &Node) -> bool {

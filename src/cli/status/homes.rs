@@ -1,4 +1,4 @@
-//! Notes the abilities that a cluster lacks without `--shop`. Released scripts found such clusters,
+//! Notes the abilities that a cluster lacks with homes by item. An operator may have chosen them,
 //! so the note is no finding: the exit code, the JSON and the line of a calm cluster stay.
 
 use holdfast_ledger::Homes;
@@ -13,7 +13,7 @@ pub(super) fn note(cluster: &NodeView) -> Option<StatusAlert> {
     let abilities = String::from_iter(SHOP_ABILITIES.map(|it| format!("\n         - {it}")));
     (!homes.keeps_tenants_whole()).then(|| {
         as_note(warning(
-            "this cluster was founded without --shop",
+            "this cluster has homes by item",
             &format!("orders sell more slowly, and it lacks:{abilities}"),
             "if a shop needs any of these: holdfast regroup, which stops the nodes \
              (docs/operating/regroup.md)",

@@ -18,7 +18,6 @@ struct NodeMemory<'a> {
 }
 
 impl NodeMemory<'_> {
-    /// Older nodes report no figures.
     fn of(view: &NodeView) -> Option<NodeMemory<'_>> {
         let resident = view.memory_resident_bytes?;
         let limit = view.memory_limit_bytes?;

@@ -109,7 +109,6 @@ impl Status {
                 of_retention = Box::pin(retention::notes(&serving, &cluster)).await;
             }
             let mut findings = of_shops.clone();
-            findings.extend(schema::notes(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
             findings.extend(history::notes(&views));
@@ -187,6 +186,7 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
     }
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_alert));
     found.extend(differing_settings(views));
+    found.extend(schema::alert(cluster));
     let reported = views.iter().flat_map(|view| {
         // A stale node mistakes its own isolation for a loss of quorum, and of the other nodes.
         let is_mistaken = move |one: &&StatusAlert| {
@@ -233,7 +233,6 @@ fn differing_settings(views: &[NodeView]) -> Option<StatusAlert> {
     let mut known: BTreeMap<String, (u64, Value)> = BTreeMap::new();
     for view in views.iter().filter(|view| view.takes_part()) {
         let node = view.node;
-        // Older versions do not report their timers.
         let timers = view.timers.iter().map(|(name, ms)| (format!("raft.{name}"), ms.clone()));
         let bound =
             view.clock.iter().map(|it| ("clock.offset_ms_max".into(), json!(it.offset_ms_max)));
@@ -246,8 +245,8 @@ fn differing_settings(views: &[NodeView]) -> Option<StatusAlert> {
         }
     }
     let what = differing.into_values().collect::<Vec<_>>().join("; ");
-    let why = "the shortest timers decide when a shard pauses, and a leader of an older release \
-               may answer from stale memory; or nodes disagree about whose clock is wrong";
+    let why = "the shortest timers decide when a shard pauses, or nodes disagree about whose \
+               clock is wrong";
     let act = "give every node the same [raft] and [clock] and restart them one by one";
     (!what.is_empty()).then(|| warning(&what, why, act))
 }
@@ -299,7 +298,7 @@ fn uninitialised(cluster: &NodeView) -> String {
     let names = [cluster.name.as_str(), cluster.http_addr.as_str()];
     let named = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(", at ");
     format!(
-        "the node {named} belongs to no cluster: create one with `holdfast cluster init --shop \
+        "the node {named} belongs to no cluster: create one with `holdfast cluster init \
          --nodes URL,URL,URL`. If the node was wiped and its cluster still runs, do not create a \
          second one: add a member to --url, and this command prints the `holdfast node replace ID` \
          that restores it"
@@ -317,7 +316,7 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     let shards = cluster.shards.len();
     let up = cluster.nodes.iter().filter(|node| view_of(views, node).is_some()).count();
     let active = cluster.active_schema();
-    let homes = if cluster.homes.is_implied() { "" } else { "   homes by tenant (--shop)" };
+    let homes = if cluster.homes.is_implied() { "   homes by item" } else { "" };
     let more = may_fail(cluster, views);
     let few = if lacks_majority(cluster, views) { " (NO MAJORITY)" } else { "" };
     let backup = match cluster.backup_age_ms {

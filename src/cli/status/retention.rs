@@ -11,7 +11,7 @@ use crate::cluster::limits::LimitsView;
 use crate::output::escape_controls;
 use crate::output::format::exact_span;
 
-/// Reads the limits. An older build may lack the route, or its parameter.
+/// Reads the limits. A node that cannot answer gets other alerts.
 pub(super) async fn notes(global: &GlobalArgs, cluster: &NodeView) -> Vec<StatusAlert> {
     let Ok(limits) = read::<LimitsView>(global, "/admin/v1/limits").await else {
         return Vec::new();

@@ -52,7 +52,7 @@ struct CatalogItemView {
 }
 
 struct TenantSale {
-    /// The tenant's entry in a node's view. An older node has none.
+    /// The tenant's entry in a node's view.
     health: TenantView,
     name: String,
     is_own: bool,

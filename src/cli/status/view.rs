@@ -30,7 +30,6 @@ pub(crate) struct NodeView {
     pub(crate) nodes: Vec<Node>,
     pub(crate) shards: Vec<Shard>,
     pub(crate) homes: HomeRule,
-    /// An older node reports none of these three.
     pub(crate) schema: Option<Schema>,
     pub(crate) disk: Option<NodeDisk>,
     pub(crate) clock: Option<NodeClock>,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Ledger, NameRef, OrderBook, SchemaVersion, Settings, ShardId, home_shard};
+use crate::{Ledger, NameRef, OrderBook, Settings, ShardId, home_shard};
 
 /// The tenant of a request that names none. The first node leads its home.
 pub const DEFAULT_TENANT: &str = "default";
@@ -26,14 +26,9 @@ pub enum HomeRule {
 }
 
 impl HomeRule {
-    /// Returns whether this is the rule that older builds assume, and that no format names.
+    /// Returns whether this is the rule of data that names none.
     pub fn is_implied(&self) -> bool {
         *self == HomeRule::Item
-    }
-
-    /// Returns the schema version that a node must read to follow the rule.
-    pub fn since(self) -> SchemaVersion {
-        if self.is_implied() { SchemaVersion::FIRST } else { SchemaVersion::EIGHTH }
     }
 
     /// Returns the rule's value in `cluster.homes`.

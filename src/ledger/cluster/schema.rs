@@ -39,6 +39,8 @@ impl SchemaVersion {
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
     pub const NEWEST: SchemaVersion = SchemaVersion(11);
+    /// The oldest under whose rules a node serves callers. It only replays and upgrades older data.
+    pub const OLDEST_SERVED: SchemaVersion = SchemaVersion(11);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
@@ -70,12 +72,11 @@ impl SchemaVersion {
     /// The first in which the regions of one shard share a shelf.
     pub const ELEVENTH: SchemaVersion = SchemaVersion(11);
 
-    /// Returns the message for a feature `what` that needs a newer version than this active one.
-    /// `since` describes the consequence of using the feature too early.
-    pub fn lacks(self, what: &str, needs: SchemaVersion, since: &str) -> String {
+    /// Returns the message for a change that needs a newer version than this active one.
+    pub fn lacks(self, needs: SchemaVersion) -> String {
         format!(
-            "{what} needs schema version {needs}, and the cluster writes {self}: {since}. Bring \
-             every node to a version that reads {needs}, then run `holdfast cluster upgrade`"
+            "this change needs schema version {needs}, and the cluster writes {self}. Bring every \
+             node to a version that reads {needs}, then run `holdfast cluster upgrade`"
         )
     }
 

@@ -81,7 +81,6 @@ faults! {
     LateAnswer "late-answer" "6: a peer's late response is matched to the next request",
     DeletesHeld "deletes-held" "5: an item is deleted although it has open holds",
     StaleLayout "stale-layout" "8: a buyer waits for stock at the bucket of a deleted item",
-    UpgradeMissed "upgrade-missed" "3: a leader applies a new command under the old schema's rules",
     RevokedSells "revoked-sells" "11: a cut-off node accepts a revoked token for ever",
     StepsFollowPath "steps-follow-path" "12: events are numbered as the ledger made them",
     HoleSkipped "hole-skipped" "12: a reader passes over events that its node lacks",

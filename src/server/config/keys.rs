@@ -100,9 +100,10 @@ keys! {
         /// The number of Raft groups that items are spread over. Each has its own leader, so
         /// several machines can share the work. On one machine, extra shards only add overhead.
         shards: u16 = 4, integer(1, 64);
-        /// With `tenant`, all items of a tenant share a shard, so its orders can be edited and
-        /// exchanged; `--shop` chooses this. With `item`, each item's name chooses its shard.
-        homes: ItemHomes = ItemHomes::Item, ValueRule::OneOf(ItemHomes::WORDS);
+        /// With `tenant`, all items of a tenant share a shard, and old sales move into the history.
+        /// With `item`, each item's name chooses its shard, and a shop has fewer abilities. In a
+        /// file, `item` counts only together with `cluster init --homes item`.
+        homes: ItemHomes = ItemHomes::Tenant, ValueRule::OneOf(ItemHomes::WORDS);
         /// The number of partitions of a bucket's holds, which keep maps and pages small.
         slots: u16 = 256, integer(1, 1024);
         /// The most due holds that one log entry expires, beyond those that its commands need.
@@ -130,10 +131,12 @@ keys! {
         /// threads if there are fewer threads than shards. 0 uses the number of cores; more threads
         /// only add context switches.
         shard_threads: u16 = 0, integer(0, 256);
-        /// The newest schema version that this node reads and writes. A lower value makes the node
-        /// act like an older build, for drills or to keep a rollback possible: `holdfast cluster
-        /// upgrade` is refused while any node sets one.
-        schema_max: u16 = 11, integer(1, 11);
+        /// The newest schema version that this node reads and writes. A lower value keeps a
+        /// rollback possible: `holdfast cluster upgrade` goes no further while any node sets one.
+        schema_max: u16 = 11, integer(11, 11);
+        /// Whether the node starts on data from before schema version 11, as with `serve
+        /// --migrate`. It then sells nothing until `holdfast cluster upgrade` has run.
+        migrate: Switch = Switch::Off, ValueRule::OneOf(Switch::WORDS);
     }
 
     /// The listener for services and operators.

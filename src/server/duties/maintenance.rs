@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{Answer, Command, LeaderId, Ledger, Rule};
+use holdfast_ledger::{Answer, Command, LeaderId};
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
@@ -93,7 +93,7 @@ impl Maintenance {
             let state = self.shard.replica().read();
             let ledger = &state.ledger;
             let now = runtime::now();
-            if needs_clean_up(ledger) {
+            if ledger.has_records_to_forget() {
                 self.leftovers_since.get_or_insert(now);
             } else {
                 self.leftovers_since = None;
@@ -124,13 +124,5 @@ fn is_due_soon(state: &AppliedState) -> bool {
     let due = [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min();
     let idle_ms = millis(IDLE_TICK);
     due.is_some_and(|due| state.time().is_none_or(|now| due.0 <= now.0.saturating_add(idle_ms)))
-        || needs_clean_up(&state.ledger)
-}
-
-/// Returns whether old records are worth an entry of their own.
-fn needs_clean_up(ledger: &Ledger) -> bool {
-    if !ledger.follows(Rule::QuietShardCleansUp) {
-        return false;
-    }
-    ledger.has_records_to_forget()
+        || state.ledger.has_records_to_forget()
 }

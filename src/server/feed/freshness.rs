@@ -79,7 +79,7 @@ impl Freshness {
         let request = FeedRequest::Leading(shard.shard());
         let leading_at = match self.peers.send_request(&leader, &request, POLL_INTERVAL).await {
             FeedResponse::Leading(index) => index,
-            // An older build cannot tell.
+            // A node without a feed cannot tell.
             FeedResponse::Off => Some(0),
             FeedResponse::Spans(_) | FeedResponse::Scan(_) | FeedResponse::Failed => None,
         };

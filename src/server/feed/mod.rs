@@ -17,7 +17,7 @@ pub(crate) use movements::{MovementQuery, MovementsEnd};
 #[cfg(all(test, not(feature = "sim")))]
 pub(crate) use page::FeedEvent;
 pub(crate) use page::{EventPage, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
-pub(crate) use peers::{EVENTS_FRAME, UNKNOWN_FRAME};
+pub(crate) use peers::EVENTS_FRAME;
 pub use reader::EventFeed;
 pub(crate) use readers::ReaderPermit;
 pub(crate) use scan::EventSource;

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::page::FeedError;
 use super::scan::{ScanOutcome, ScanRequest};
-use crate::peer::PeerError;
 use crate::routing::{MemberSpec, Router};
 use crate::runtime::{self, Instant};
 use crate::storage::events::EntrySpan;
@@ -133,15 +132,10 @@ impl FeedPeers {
         let Ok(body) = codec::encode(request) else { return FeedResponse::Failed };
         match self.router.link(to).send(EVENTS_FRAME, body.into(), runtime::now() + within).await {
             Ok(bytes) => codec::decode(&bytes).unwrap_or(FeedResponse::Failed),
-            // Other refusals come from a member that does not know this node yet.
-            Err(PeerError::Refused(why)) if why.contains(UNKNOWN_FRAME) => FeedResponse::Off,
             Err(_) => FeedResponse::Failed,
         }
     }
 }
-
-/// The refusal of a frame kind by a build that does not know it. Part of the peer format.
-pub(crate) const UNKNOWN_FRAME: &str = "this connection carries forwarded questions only";
 
 /// Fails unless this node and those that answered are at least half of the members. A node that is
 /// cut off must not judge what the cluster keeps.

@@ -85,7 +85,7 @@ impl HttpState {
     /// Returns whether a command needs no [`HttpState::prepare`]. True for nearly all of them.
     pub(crate) fn is_prepared(&self, command: &PackedCommand) -> bool {
         self.missing_schema(command).is_none()
-            && keys::is_ready(self, command)
+            && keys::is_ready(command)
             && voided_book(command).is_none()
             && self.gateway.possible_cart_extension(command).is_none()
     }
@@ -101,7 +101,7 @@ impl HttpState {
         deadline: Instant,
     ) -> Result<(), HttpError> {
         if let Some(since) = self.missing_schema(command) {
-            self.require_schema("this change", since, deadline).await?;
+            self.require_schema(since, deadline).await?;
         }
         if let Some(tenant) = voided_book(command) {
             // Without a book, nothing would stop a first order that arrives late.

@@ -58,7 +58,6 @@ pub use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
 pub use openapi::{document, document_json};
 pub use problem::pages::page;
 pub(crate) use problem::refusals::describe_refusal;
-pub(crate) use reports::{cluster_report_request, lease_ms_in_report};
 pub use request::names::NameRule;
 pub use response::without_nulls;
 pub use route::{OrderPath, Route};

@@ -3,18 +3,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use holdfast_client::api::NodeTimers;
-use holdfast_ledger::SchemaVersion;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::state::HttpState;
 use super::{admin, response};
 use crate::runtime::{self, Instant};
-
-/// The first version in which every node answers a [`ReportRequest`].
-const REPORTS_SINCE: SchemaVersion = SchemaVersion::SIXTH;
 
 /// The longest wait for a member. A page must not stall because one is down.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(750);
@@ -26,21 +20,6 @@ pub(super) enum ReportRequest {
     Cluster,
     /// The `SalesHistory` of the member's own replicas.
     Sales { tenant: String, item: Option<String> },
-}
-
-/// Returns the request whose report [`lease_ms_in_report`] reads.
-pub(crate) fn cluster_report_request() -> Bytes {
-    response::to_json(&ReportRequest::Cluster).into()
-}
-
-/// Returns a member's lease, unless its release reports no timers.
-pub(crate) fn lease_ms_in_report(report: &[u8]) -> Option<u64> {
-    #[derive(Deserialize)]
-    struct TimersInReport {
-        timers: NodeTimers,
-    }
-    let report: TimersInReport = serde_json::from_slice(report).ok()?;
-    Some(report.timers.election_max_ms).filter(|ms| *ms > 0)
 }
 
 impl HttpState {
@@ -61,9 +40,6 @@ impl HttpState {
         request: &ReportRequest,
         deadline: Instant,
     ) -> Vec<T> {
-        if self.node.schema() < REPORTS_SINCE {
-            return Vec::new();
-        }
         let deadline = deadline.min(runtime::now() + REPORT_TIMEOUT);
         let reports = self.node.collect_reports(response::to_json(request).into(), deadline).await;
         reports.iter().filter_map(|report| serde_json::from_slice(report).ok()).collect()

@@ -1,75 +1,76 @@
-//! Refuses features that the cluster's schema version or its founding does not support.
+//! Refuses calls that the cluster's schema version or its homes do not support.
 
 use std::sync::atomic::Ordering;
 
 use holdfast_client::api::ProblemKind;
-use holdfast_client::printable::is_printable;
 use holdfast_ledger::{Homes, SchemaVersion, ShardId};
 
+use super::Route;
+use super::access::policy::Permission;
 use super::problem::HttpError;
 use super::state::HttpState;
 use crate::raft::PackedCommand;
 use crate::runtime::Instant;
 
-/// The reason why a shop takes no order before it has the schema version of its homes.
-pub(super) const UNFOUNDED: &str = "this node has not seen the end of `cluster init --shop`. If \
-    that was interrupted, run it again, or repeat `holdfast cluster upgrade`";
+/// The reason why a node sells nothing below [`SchemaVersion::OLDEST_SERVED`].
+pub(super) const NOT_UPGRADED: &str = "this node has not seen the end of the cluster's founding or \
+    migration. If none is under way, run `holdfast cluster upgrade`";
 
 impl HttpState {
-    /// Returns whether a shop has yet to reach its first schema version, as far as this node knows.
-    pub(super) fn is_unfounded(&self) -> bool {
-        self.node.schema() < self.node.homes().rule.since()
-    }
-
-    /// Returns whether this node knows that the cluster stores wide names. Versions never go back.
-    pub(crate) fn has_wide_names(&self) -> bool {
-        if self.wide_names.load(Ordering::Relaxed) {
+    /// Returns whether this node knows that the cluster has a version under which it sells.
+    pub(super) fn is_upgraded(&self) -> bool {
+        if self.is_upgraded.load(Ordering::Relaxed) {
             return true;
         }
-        let has = self.node.schema() >= SchemaVersion::WIDE_NAMES;
-        self.wide_names.fetch_or(has, Ordering::Relaxed);
-        has
+        let is_upgraded = self.node.schema() >= SchemaVersion::OLDEST_SERVED;
+        self.is_upgraded.fetch_or(is_upgraded, Ordering::Relaxed);
+        is_upgraded
     }
 
-    /// Returns whether these names are known to be storable, without asking the leader.
-    pub(crate) fn stores(&self, names: &[&str]) -> bool {
-        self.wide_names.load(Ordering::Relaxed)
-            || names.iter().all(|name| is_printable(name.as_bytes()))
-            || self.has_wide_names()
-    }
-
-    /// Refuses wide names while older builds may be members: their replicas would diverge.
-    pub(crate) async fn require_storable(
-        &self,
-        names: &[&str],
-        deadline: Instant,
-    ) -> Result<(), HttpError> {
-        if self.stores(names) {
-            return Ok(());
-        }
-        let feature = "a name or key with `/` or with characters beyond ASCII";
-        self.require_schema(feature, SchemaVersion::WIDE_NAMES, deadline).await
+    /// Returns whether a route must pass [`HttpState::require_schema`] first. Every log begins at
+    /// the first version, and no caller may meet its rules. Operators reach such a cluster.
+    pub(super) fn awaits_upgrade(&self, route: Route) -> bool {
+        !self.is_upgraded()
+            && (matches!(route.permission(), Permission::Tenant(_)) || route == Route::PutLimits)
     }
 
     /// Returns the schema version that a command needs, unless this node knows that it is active.
     pub(super) fn missing_schema(&self, command: &PackedCommand) -> Option<SchemaVersion> {
-        let PackedCommand::Other(other) = command else { return None };
-        // Most commands exist in every schema version.
-        Some(other.since()).filter(|it| *it > SchemaVersion::FIRST && *it > self.node.schema())
+        let since = command.since();
+        let is_known = since <= SchemaVersion::OLDEST_SERVED && self.is_upgraded();
+        (!is_known && since > self.node.schema()).then_some(since)
     }
 
-    /// Refuses `feature` unless the cluster has reached the schema version `since`.
-    pub(crate) async fn require_schema(
+    /// Refuses a call unless the cluster has reached the schema version `since`.
+    ///
+    /// The local replica may lag after an upgrade or a restart, so it first catches up with the
+    /// leader.
+    ///
+    /// # Errors
+    ///
+    /// A retryable 503 if the leader is unreachable, the replica does not catch up, or the cluster
+    /// sells nothing yet. Otherwise `cluster-refused`.
+    pub(super) async fn require_schema(
         &self,
-        feature: &str,
         since: SchemaVersion,
         deadline: Instant,
     ) -> Result<(), HttpError> {
-        if self.has_schema(since, deadline).await? {
+        self.all_shards()?;
+        let lags = self.roster_lags(deadline).await;
+        let active = self.node.schema();
+        if active >= since {
             return Ok(());
         }
-        let detail = self.node.schema().lacks(feature, since, "an older node could not apply it");
-        Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("schema-version"))
+        if lags? || self.node.has_stopped() {
+            let detail = "This node is catching up; nothing was taken. Ask another node.";
+            return Err(HttpError::new(ProblemKind::NotServing, detail));
+        }
+        if !self.is_upgraded() {
+            let detail = format!("Nothing was taken: {NOT_UPGRADED}.");
+            return Err(HttpError::new(ProblemKind::NotServing, detail));
+        }
+        let refused = HttpError::new(ProblemKind::ClusterRefused, active.lacks(since));
+        Err(refused.with_reason("schema-version"))
     }
 
     /// Returns the homes of the items, or `not-serving` if the node has no shards.
@@ -89,41 +90,12 @@ impl HttpState {
             return Ok(());
         }
         let detail = format!(
-            "{feature} needs a cluster that was founded with `--shop`. This one divides its items \
+            "{feature} needs a cluster with homes by tenant. This one divides its items \
              among {shards} shards, which `holdfast regroup` changes. Nothing was changed. \
              {instead}"
         );
         let mut failure = HttpError::new(ProblemKind::ClusterRefused, detail);
         failure.problem.retryable = false;
         Err(failure.with_reason("several-shards"))
-    }
-
-    /// Returns whether the cluster has reached a schema version.
-    ///
-    /// The local replica may lag after an upgrade or a restart, so it catches up with the leader
-    /// before the result is `false`.
-    ///
-    /// # Errors
-    ///
-    /// A retryable 503 if the leader is unreachable, the replica does not catch up, or the shop is
-    /// still being founded.
-    pub(crate) async fn has_schema(
-        &self,
-        version: SchemaVersion,
-        deadline: Instant,
-    ) -> Result<bool, HttpError> {
-        if self.node.schema() >= version {
-            return Ok(true);
-        }
-        let lags = self.roster_lags(deadline).await?;
-        let has = self.node.schema() >= version;
-        if !has && (lags || self.node.has_stopped()) {
-            let detail = "This node is catching up; nothing was taken. Ask another node.";
-            return Err(HttpError::new(ProblemKind::NotServing, detail));
-        } else if !has && self.is_unfounded() {
-            let detail = format!("Nothing was taken: {UNFOUNDED}.");
-            return Err(HttpError::new(ProblemKind::NotServing, detail));
-        }
-        Ok(has)
     }
 }

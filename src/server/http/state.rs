@@ -12,6 +12,7 @@ use axum::routing::{on, post};
 use axum::{Json, Router};
 use futures_util::future::BoxFuture;
 use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::SchemaVersion;
 use holdfast_ledger::planted::{Fault, planted};
 
 use super::access::guard::{Clearance, refuse_token_in_url};
@@ -52,8 +53,8 @@ pub struct HttpState {
     pub(crate) tls: OnceLock<NodeTls>,
     /// Set at startup. Without it, no origin is allowed.
     pub(crate) webhooks: OnceLock<Arc<NodeWebhooks>>,
-    /// Caches that `SchemaVersion::WIDE_NAMES` is active.
-    pub(super) wide_names: AtomicBool,
+    /// Caches that `SchemaVersion::OLDEST_SERVED` is active.
+    pub(super) is_upgraded: AtomicBool,
     pub(super) censuses: Censuses,
     pub(super) sold_out_lists: SoldOutLists,
     pub(super) histories: BorrowedHistories,
@@ -157,7 +158,7 @@ impl HttpState {
             lifecycle: Lifecycle::default(),
             tls: OnceLock::new(),
             webhooks: OnceLock::new(),
-            wide_names: AtomicBool::new(false),
+            is_upgraded: AtomicBool::new(false),
             censuses: Censuses::default(),
             sold_out_lists: SoldOutLists::default(),
             histories: BorrowedHistories::default(),
@@ -275,6 +276,9 @@ impl HttpState {
     }
 
     async fn dispatch(&self, route: Route, call: &HttpCall) -> HandlerResult {
+        if self.awaits_upgrade(route) {
+            Box::pin(self.require_schema(SchemaVersion::OLDEST_SERVED, call.deadline()?)).await?;
+        }
         // Placements skip the allocation of a boxed future.
         if route == Route::PlaceHold {
             holds::place(self, call).await

@@ -162,9 +162,8 @@ impl Coordinator {
         for _ in 0..ATTEMPTS_MAX {
             let (roster, now) = self.read_roster(deadline).await?;
             let token = (operation, token_fingerprint(&self.tag_key(), operation, &token));
-            // An interrupted founding leaves an early version, whose builds do not know the rule.
-            let active =
-                self.schema_of(&roster, deadline).await?.max(self.router.homes.rule.since());
+            // A cluster that is being founded or migrated is about to reach this version.
+            let active = self.schema_of(&roster, deadline).await?.max(SchemaVersion::OLDEST_SERVED);
             let (node, change) = admit((&roster, active), &claim, token, now)?;
             let seated = match change {
                 None => roster,

@@ -41,15 +41,15 @@ pub(crate) enum MemberRequest {
     Schema,
     /// Requests the newest committed roster that the receiver knows.
     Roster,
-    /// Offers a committed roster. A non-member may send this too. Older nodes refuse it.
+    /// Offers a committed roster. A non-member may send this too.
     Offer(Box<Roster>),
-    /// Passes on the peer addresses that an operator has confirmed. Older nodes refuse it.
+    /// The bare addresses of `Confirmations`. Release 0.1.1 sends it first, and needs an answer.
     ConfirmedAddresses(BTreeMap<NodeId, String>),
-    /// Asks which process answers. Older nodes refuse it.
+    /// Asks which process answers.
     Process,
-    /// Asks how far a node has acknowledged the shards that the receiver leads. Older nodes refuse.
+    /// Asks how far a node has acknowledged the shards that the receiver leads.
     Acknowledged(NodeId),
-    /// Repeats `ConfirmedAddresses`, with what each node advertises. Older nodes refuse it.
+    /// Passes on the peer addresses that an operator has confirmed, and what each node advertises.
     Confirmations(BTreeMap<NodeId, Confirmation>),
 }
 

@@ -19,7 +19,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A process that has answered with a member's identity.
 struct Sighting {
     report: NodeReport,
-    /// `None` for an older release.
+    /// `None` until the node has named its process.
     process: Option<RunningProcess>,
 }
 

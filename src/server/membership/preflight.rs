@@ -5,9 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, RosterRole, SchemaVersion,
-};
+use holdfast_ledger::{NodeId, NodeOperation, OperationKind, OperationState, RosterRole};
 
 use super::cluster_change::{ClusterChange, ClusterChangePlan, RuleViolation, require, violation};
 use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
@@ -36,9 +34,7 @@ pub fn plan(
     let view = after.as_ref().unwrap_or(view);
     let mut warnings = Vec::new();
     match change {
-        ClusterChange::Add { region, learner, .. } => {
-            add(region.as_deref(), *learner, view, &mut warnings)?
-        }
+        ClusterChange::Add { learner, .. } => add(*learner, view, &mut warnings)?,
         ClusterChange::Promote { node } => promote(*node, view, &mut warnings)?,
         ClusterChange::Demote { node, fewer } => {
             warnings.push(check_vote_loss("demoting", *node, *fewer, view)?)
@@ -118,18 +114,7 @@ fn require_voter(node: NodeId, view: &ClusterView) -> RuleCheck {
     }
 }
 
-fn add(
-    region: Option<&str>,
-    is_learner: bool,
-    view: &ClusterView,
-    warnings: &mut Vec<String>,
-) -> RuleCheck {
-    let needs = SchemaVersion::REGION_INVITED;
-    if let Some(region) = region.filter(|_| view.schema < needs) {
-        let what = format!("an invitation for region {region}");
-        let danger = "an older node would admit a machine from any region";
-        return violation("schema-version", view.schema.lacks(&what, needs, danger));
-    }
+fn add(is_learner: bool, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
     let voters = view.voters().len();
     if voters % 2 == 1 && !is_learner {
         warnings.push(format!(
@@ -572,15 +557,5 @@ mod tests {
         seen.told.insert(NodeId(3), NodeReport { stands: false, shards: Vec::new() });
         let drain = ClusterChange::Drain { node: NodeId(2) };
         assert_eq!(plan(&drain, &seen).map_err(|it| it.name), Err("somebody-may-lead"));
-    }
-
-    #[test]
-    fn invitation_names_a_region_only_if_every_node_enforces_it() {
-        let region = Some("eu".to_owned());
-        let add = ClusterChange::Add { learner: false, valid: Duration::from_secs(60), region };
-        let mut seen = view(&VOTERS[..3], &[1, 2, 3]);
-        assert_eq!(plan(&add, &seen).map_err(|it| it.name), Err("schema-version"));
-        seen.schema = SchemaVersion::REGION_INVITED;
-        assert!(plan(&add, &seen).is_ok());
     }
 }

@@ -182,13 +182,8 @@ impl Coordinator {
 
     /// Sends confirmations to the other members. Returns the members that have them now.
     async fn pass_on(&self, confirmations: BTreeMap<NodeId, Confirmation>) -> BTreeSet<NodeId> {
-        // Older nodes take only the bare addresses.
-        let addresses = confirmations.iter().map(|(node, it)| (*node, it.addr.clone()));
-        let request = MemberRequest::ConfirmedAddresses(addresses.collect());
+        let request = MemberRequest::Confirmations(confirmations);
         let reached = self.poll_all(self.router.others(), request, Some).await;
-        let mut members = self.router.others();
-        members.retain(|member| reached.contains_key(&member.node));
-        self.poll_all(members, MemberRequest::Confirmations(confirmations), Some).await;
         BTreeSet::from_iter(reached.into_keys().chain([self.router.own()]))
     }
 

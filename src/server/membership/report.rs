@@ -74,12 +74,9 @@ impl ClusterView {
         self.told.contains_key(&node)
     }
 
-    /// Returns the schema versions that a node reads, or `None` if it did not respond. A build that
-    /// reports no range reads only the first version.
+    /// Returns the schema versions that a node reads, or `None` if it did not respond.
     pub(crate) fn reads_of(&self, node: NodeId) -> Option<SchemaRange> {
-        let first = || SchemaRange::up_to(SchemaVersion::FIRST);
-        let says = self.reads.get(&node).copied();
-        says.or_else(|| self.is_alive(node).then(first))
+        self.reads.get(&node).copied()
     }
 
     /// Returns the voters according to the roster.

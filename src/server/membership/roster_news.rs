@@ -60,7 +60,7 @@ impl Coordinator {
             is_needed.then(|| MemberRequest::Offer(Box::new(roster.clone())))
         });
         if let Some(offer) = offer {
-            // An older node refuses the offer, and a member that is down gets the next one.
+            // A member that is down gets the next offer.
             self.poll_all(members, offer, Some).await;
         }
     }

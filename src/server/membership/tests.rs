@@ -151,18 +151,14 @@ fn roster_is_not_written_over_a_change_that_came_first() {
 }
 
 #[test]
-fn schema_is_upgraded_only_when_every_member_answers() {
+fn one_upgrade_ends_a_migration_although_a_member_is_silent() {
     run(async {
         let cluster = Cluster::start().await;
-        let schema = || cluster.coordinator().local_schema().0;
-        let before = schema();
         cluster.let_answer(THIRD, Answering::Never);
         let upgrade = async || order(&cluster, &ClusterChange::Upgrade, false).await;
-        assert_eq!(upgrade().await, Err("every-node-reads-it"));
-        assert_eq!(schema(), before);
-        cluster.let_answer(THIRD, Answering::Truly);
-        eventually("the upgrade", async || upgrade().await.ok()).await;
-        assert_eq!(schema(), before.next());
+        upgrade().await.expect("it is upgraded");
+        assert_eq!(cluster.coordinator().local_schema().0, holdfast_ledger::SchemaVersion::NEWEST);
+        assert_eq!(upgrade().await, Err("every-node-reads-it"), "it sells now, and needs all");
     });
 }
 

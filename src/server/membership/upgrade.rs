@@ -1,7 +1,10 @@
 //! Upgrades the schema version that the cluster writes.
 //!
 //! An upgrade needs an operator's change, and every member of every shard must report that it reads
-//! the next version. Nodes that join later are checked at admission.
+//! the new version. Nodes that join later are checked at admission.
+//!
+//! A cluster below [`SchemaVersion::OLDEST_SERVED`] sells nothing, so its upgrade waits for no
+//! silent member. If that member returns with an older build, it stops at the first later entry.
 
 use std::collections::BTreeSet;
 
@@ -17,13 +20,13 @@ use super::preflight::every_shard_is_led;
 use super::report::ClusterView;
 use crate::runtime::Instant;
 
-/// Returns the next schema version, or `None` if no node reads a newer one.
+/// Returns the newest version that all members read, or `None` if none reads a newer one than the
+/// active.
 ///
 /// # Errors
 ///
 /// Returns the rule that prevents the upgrade.
-pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, RuleViolation> {
-    let next = view.schema.next();
+fn target_version(view: &ClusterView) -> Result<Option<SchemaVersion>, RuleViolation> {
     every_shard_is_led(view)?;
     let mut members: BTreeSet<NodeId> = view.roster.present().map(|(node, _)| node).collect_tree();
     for shard in view.all_shards() {
@@ -31,12 +34,18 @@ pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, 
             members.extend(&leader.members);
         }
     }
-    let reads = |node: &NodeId| view.reads_of(*node).is_some_and(|reads| reads.has(next));
-    if members.iter().all(|node| view.reads_of(*node).is_some() && !reads(node)) {
+    let is_migration = view.schema < SchemaVersion::OLDEST_SERVED;
+    if is_migration {
+        members.retain(|node| view.reads_of(*node).is_some());
+    }
+    let needed = view.schema.next().max(SchemaVersion::OLDEST_SERVED);
+    let reads = |node: &NodeId| view.reads_of(*node).is_some_and(|reads| reads.has(needed));
+    if !is_migration && members.iter().all(|node| view.reads_of(*node).is_some() && !reads(node)) {
         return Ok(None);
     }
-    let lacks = members.iter().find(|node| !reads(node));
-    let Some(node) = lacks else { return Ok(Some(next)) };
+    let Some(node) = members.iter().find(|node| !reads(node)) else {
+        return Ok(members.iter().filter_map(|node| Some(view.reads_of(*node)?.newest)).min());
+    };
     let count = members.iter().filter(|node| reads(node)).count();
     let all = members.len();
     let why = match view.reads_of(*node) {
@@ -48,21 +57,22 @@ pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, 
             format!("node {node} does not answer: start it, or run `holdfast node remove {node}`")
         }
     };
-    let message = format!("{count} of {all} nodes read schema version {next}: needs {all}. {why}");
+    let message =
+        format!("{count} of {all} nodes read schema version {needed}: needs {all}. {why}");
     violation("every-node-reads-it", message)
 }
 
 impl Coordinator {
-    /// Upgrades the cluster to the next schema version.
+    /// Upgrades the cluster to the newest schema version that all its members read.
     pub(crate) async fn upgrade(
         &self,
         dry_run: bool,
         deadline: Instant,
     ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         for _ in 0..ATTEMPTS_MAX {
-            let (next, view, _) = self.check(deadline, next_version).await?;
+            let (target, view, _) = self.check(deadline, target_version).await?;
             let active = view.schema;
-            let Some(to) = next else {
+            let Some(to) = target else {
                 let mut message =
                     format!("the schema version is {active}, the newest that any node reads");
                 if active < SchemaVersion::NEWEST {
@@ -74,7 +84,7 @@ impl Coordinator {
                 }
                 return Ok(ClusterChangeOutcome::Done(message));
             };
-            let grace = self.grace_warning(to);
+            let grace = self.grace_warning(active);
             if dry_run {
                 let steps = vec![format!("the schema version goes from {active} to {to}")];
                 let warning = format!(
@@ -86,26 +96,37 @@ impl Coordinator {
                     warnings: [warning].into_iter().chain(grace).collect(),
                 }));
             }
-            let after = ClusterView { schema: to, ..view };
-            let further = match next_version(&after) {
-                Ok(Some(next)) => format!("; every node reads {next} too: run it again"),
-                Ok(None) | Err(_) => String::new(),
-            };
-            let roster = after.roster;
-            let members = SetRoster { if_revision: roster.revision, before: None, roster };
-            let set = Command::SetSchema(Box::new(SetSchema { to, members }));
-            if self.set(set, deadline).await? {
+            if self.raise_schema(view, to, deadline).await? {
                 let grace = grace.map(|it| format!(". {it}")).unwrap_or_default();
-                let message =
-                    format!("the schema version is {to} now, and was {active}{further}{grace}");
+                let message = format!("the schema version is {to} now, and was {active}{grace}");
                 return Ok(ClusterChangeOutcome::Done(message));
             }
         }
         Err(ClusterChangeError::contended())
     }
 
-    fn grace_warning(&self, to: SchemaVersion) -> Option<String> {
-        if to != Rule::SalesAreRetainedAlone.since() {
+    /// Takes one entry for each version. Returns false if the roster of `view` has changed.
+    async fn raise_schema(
+        &self,
+        view: ClusterView,
+        target: SchemaVersion,
+        deadline: Instant,
+    ) -> Result<bool, ClusterChangeError> {
+        let mut roster = view.roster;
+        for to in (view.schema.next().0..=target.0).map(SchemaVersion) {
+            let members =
+                SetRoster { if_revision: roster.revision, before: None, roster: roster.clone() };
+            let set = Command::SetSchema(Box::new(SetSchema { to, members }));
+            if !self.set(set, deadline).await? {
+                return Ok(false);
+            }
+            roster.revision += 1;
+        }
+        Ok(true)
+    }
+
+    fn grace_warning(&self, active: SchemaVersion) -> Option<String> {
+        if active >= Rule::SalesAreRetainedAlone.since() {
             return None;
         }
         self.router.shards().iter().find_map(|shard| {
@@ -121,8 +142,6 @@ mod tests {
 
     use super::*;
     use crate::membership::report::{NodeReport, ReplicaReport};
-
-    const TWO: SchemaVersion = SchemaVersion(2);
 
     fn view(newest: &[(u64, Option<u16>)]) -> ClusterView {
         let voter =
@@ -142,50 +161,54 @@ mod tests {
         };
         let alive = newest.iter().filter(|(_, newest)| newest.is_some());
         let reads = newest.iter().filter_map(|(node, newest)| {
-            // Version 0 stands for a build that responds but reports no range.
-            let newest = newest.filter(|newest| *newest > 0)?;
-            Some((NodeId(*node), SchemaRange::up_to(SchemaVersion(newest))))
+            Some((NodeId(*node), SchemaRange::up_to(SchemaVersion((*newest)?))))
         });
         ClusterView {
             roster: Roster { revision: 1, nodes, ..Roster::default() },
             shards: 1,
             told: alive.map(|(node, _)| (NodeId(*node), report(*node))).collect(),
-            schema: SchemaVersion::FIRST,
+            schema: SchemaVersion(11),
             reads: reads.collect(),
         }
     }
 
     #[test]
-    fn version_goes_on_only_when_every_member_of_every_shard_reads_the_next() {
-        let all = view(&[(1, Some(2)), (2, Some(2)), (3, Some(2))]);
-        assert_eq!(next_version(&all), Ok(Some(TWO)));
-        let one_lacks = next_version(&view(&[(1, Some(2)), (2, Some(2)), (3, Some(1))]));
+    fn version_goes_to_the_newest_that_every_member_of_every_shard_reads() {
+        let all = view(&[(1, Some(14)), (2, Some(13)), (3, Some(14))]);
+        assert_eq!(target_version(&all), Ok(Some(SchemaVersion(13))));
+        let one_lacks = target_version(&view(&[(1, Some(12)), (2, Some(12)), (3, Some(11))]));
         let rule = one_lacks.expect_err("node 3 does not read it");
         assert_eq!(rule.name, "every-node-reads-it");
-        assert!(rule.words.contains("2 of 3 nodes read schema version 2: needs 3"), "{rule:?}");
-        assert!(rule.words.contains("node 3 reads schema versions 1 to 1"), "{rule:?}");
-        let rule = next_version(&view(&[(1, Some(2)), (2, None), (3, Some(2))]));
+        assert!(rule.words.contains("2 of 3 nodes read schema version 12: needs 3"), "{rule:?}");
+        assert!(rule.words.contains("node 3 reads schema versions 1 to 11"), "{rule:?}");
+        let rule = target_version(&view(&[(1, Some(12)), (2, None), (3, Some(12))]));
         let rule = rule.expect_err("node 2 is silent");
         assert!(rule.words.contains("node 2 does not answer"), "{rule:?}");
-        let rule = next_version(&view(&[(1, Some(2)), (2, Some(0)), (3, Some(2))]));
-        let rule = rule.expect_err("a build that announces nothing reads the first");
-        assert!(rule.words.contains("node 2 reads schema versions 1 to 1"), "{rule:?}");
-        let old = view(&[(1, Some(1)), (2, Some(1))]);
-        assert_eq!(next_version(&old), Ok(None));
+        assert_eq!(target_version(&view(&[(1, Some(11)), (2, Some(11))])), Ok(None));
+    }
+
+    #[test]
+    fn migration_passes_a_silent_member_but_no_older_build() {
+        let old = |newest| ClusterView { schema: SchemaVersion(5), ..view(newest) };
+        let one_dead = old(&[(1, Some(12)), (2, None), (3, Some(12))]);
+        assert_eq!(target_version(&one_dead), Ok(Some(SchemaVersion(12))));
+        let rule = target_version(&old(&[(1, Some(11)), (2, Some(10)), (3, Some(11))]));
+        let rule = rule.expect_err("version 10 sells nothing");
+        assert!(rule.words.contains("node 2 reads schema versions 1 to 10"), "{rule:?}");
     }
 
     #[test]
     fn a_member_of_one_shard_counts_also_when_the_roster_lets_it_go() {
-        let mut seen = view(&[(1, Some(2)), (2, Some(2)), (3, None)]);
+        let mut seen = view(&[(1, Some(12)), (2, Some(12)), (3, None)]);
         seen.roster.nodes.remove(&NodeId(3));
-        let rule = next_version(&seen).expect_err("shard 0 still sends to node 3");
+        let rule = target_version(&seen).expect_err("shard 0 still sends to node 3");
         assert!(rule.words.contains("node 3 does not answer"), "{rule:?}");
     }
 
     #[test]
     fn without_a_leader_of_every_shard_nothing_is_raised() {
-        let seen = ClusterView { shards: 2, ..view(&[(1, Some(2))]) };
-        let rule = next_version(&seen).expect_err("shard 1 has no leader");
+        let seen = ClusterView { shards: 2, ..view(&[(1, Some(12))]) };
+        let rule = target_version(&seen).expect_err("shard 1 has no leader");
         assert_eq!(rule.name, "every-shard-has-a-leader");
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_ledger::{HomeRule, Homes, SchemaVersion, ShardId};
+use holdfast_ledger::{Homes, ShardId};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -110,26 +110,6 @@ impl std::fmt::Debug for NodeController {
     }
 }
 
-/// Refuses a directory that needs a later schema version than this node reads.
-fn check_schema(config: &NodeConfig, disk: &dyn Disk, rule: HomeRule) -> Result<(), NodeError> {
-    let active = files::read_schema(disk, &config.node.data_dir)
-        .map_err(|error| NodeError::io("the schema version of this directory", error))?;
-    let active = active.max(rule.since());
-    let reads = limits::supported_schemas(config);
-    if !reads.has(active) {
-        return Err(NodeError::Schema { active, reads });
-    }
-    if reads.newest < SchemaVersion::NEWEST {
-        crate::warn!(
-            "`node.schema_max` keeps the cluster at schema version {} or below, and this build \
-             reads up to {}: remove the key before `holdfast cluster upgrade`",
-            reads.newest,
-            SchemaVersion::NEWEST
-        );
-    }
-    Ok(())
-}
-
 impl NodeController {
     /// Opens a node and starts it if it belongs to a cluster. Forwarded requests run on
     /// `main_thread`. The keys of TLS, access control, webhooks and traces need a whole `Node`.
@@ -142,6 +122,7 @@ impl NodeController {
         parts: Parts,
         main_thread: Spawner,
     ) -> Result<Arc<NodeController>, NodeError> {
+        super::schema::check(&config, parts.disk.as_ref())?;
         let (controller, members) = NodeController::prepare(config, parts, main_thread)?;
         if let Some(members) = members {
             controller.start(members).await?;
@@ -170,7 +151,6 @@ impl NodeController {
             Err(IdentityError::NotInitialised) => NodePhase::Empty,
             Err(error) => return Err(error.into()),
         };
-        check_schema(&config, parts.disk.as_ref(), homes.get().copied().unwrap_or_default().rule)?;
         let removed = files::REMOVAL
             .read(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("the removal of this node", error))?;
@@ -454,7 +434,7 @@ impl NodeController {
         match &*self.phase.lock() {
             NodePhase::Empty | NodePhase::Adopted { .. } => format!(
                 "this node belongs to no cluster yet: there is nothing in {}. `holdfast cluster \
-                 init --shop` makes a new cluster; a node whose directory was wiped comes back \
+                 init` makes a new cluster; a node whose directory was wiped comes back \
                  with `holdfast node replace ID` on another node",
                 self.dir().display()
             ),

@@ -84,6 +84,20 @@ pub enum NodeError {
         /// The versions that this node supports.
         reads: holdfast_ledger::SchemaRange,
     },
+    /// The directory has data that this build serves only after an upgrade.
+    #[error(
+        "this node's data has schema version {active}, and this build sells from version {oldest} \
+         on. Nothing was changed. To upgrade without a stop, run Holdfast 0.1.1 on every node, and \
+         repeat `holdfast cluster upgrade` until the version is {oldest}. Otherwise start every \
+         node with `holdfast serve --migrate`, and run `holdfast cluster upgrade` once: nothing is \
+         sold until then. If the cluster has version {oldest} already, start this node once with \
+         --migrate (docs/operating/upgrade.md)",
+        oldest = holdfast_ledger::SchemaVersion::OLDEST_SERVED
+    )]
+    Outdated {
+        /// The version that the directory has recorded.
+        active: holdfast_ledger::SchemaVersion,
+    },
     /// The configuration or the build does not match the node's state.
     #[error("{0}")]
     Mismatch(String),

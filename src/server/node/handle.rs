@@ -211,7 +211,9 @@ impl NodeApi for NodeHandle {
     }
 
     fn schema(&self) -> SchemaVersion {
-        self.0.running().map(|own| own.service.coordinator.local_schema().0).unwrap_or_default()
+        // Any shard's entries prove a version, so the others sell while shard 0 has no majority.
+        let Some(running) = self.0.running() else { return SchemaVersion::FIRST };
+        running.shards.iter().map(|shard| shard.replica.schema.version()).max().unwrap_or_default()
     }
 
     fn access(&self) -> Option<Arc<AccessControl>> {

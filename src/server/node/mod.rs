@@ -16,6 +16,7 @@ mod parts;
 mod peer_port;
 pub(crate) mod process;
 pub(crate) mod running;
+mod schema;
 mod startup;
 mod webhooks;
 

@@ -182,7 +182,7 @@ impl NodeStartup<'_> {
         stop
     }
 
-    /// Passes on the stored roster. A node can do without it, as one of an older release did.
+    /// Passes on the stored roster. A node can do without it.
     fn recall_roster(&self, service: &Service, own: PeerId) {
         match files::ROSTER.read(self.controller.disk(), self.controller.dir()) {
             Ok(Some(roster)) if lists(&roster, own) => service.coordinator.learn_roster(roster),

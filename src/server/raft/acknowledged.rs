@@ -110,8 +110,7 @@ impl Acknowledgements {
         self.0.by_member.lock().get(&member).copied()
     }
 
-    /// Records that a member has denied an entry that it had acknowledged. An older release does
-    /// not bar itself, so the log names the remedy.
+    /// Records that a member has denied an entry that it had acknowledged.
     pub(super) fn note_denial(&self, shard: ShardId, member: NodeId) {
         if self.0.deniers.lock().insert(member) {
             crate::error!(

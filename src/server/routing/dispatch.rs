@@ -148,14 +148,13 @@ impl Router {
         handle.meter.forwarded(count);
         let statements: Vec<_> =
             statements.into_iter().map(|one| (one.statement, one.consistency)).collect();
-        let schema = handle.replica.schema.version();
         let mut replies = Vec::new();
         let mut frame_count = count;
         while replies.len() < count {
             let next = &statements[replies.len()..count.min(replies.len() + frame_count)];
             let answered = tokio::select! {
                 biased;
-                answered = forward(&link, shard, next, deadline, schema) => answered,
+                answered = forward(&link, shard, next, deadline) => answered,
                 () = self.leader_replaced(shard, leader.node) => {
                     // The statements after these were not sent, and the former leader is gone.
                     replies.extend(self.repeat_at_new_leader(shard, next, deadline).await);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_ledger::format::codec::{self, CodecError};
-use holdfast_ledger::{PauseReason, SchemaVersion, ShardId};
+use holdfast_ledger::{PauseReason, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::compact::{CompactReply, CompactStatement};
@@ -22,9 +22,6 @@ pub const FORWARD_FRAME: u16 = 32;
 pub(crate) const TRACED_FORWARD_FRAME: u16 = 48;
 /// As [`FORWARD_FRAME`], in the forms of `compact.rs`.
 pub(crate) const COMPACT_FORWARD_FRAME: u16 = 49;
-/// The first version in which every node reads [`COMPACT_FORWARD_FRAME`].
-const COMPACT_FORWARD_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
-
 /// A request to the leader of a shard, as it travels between nodes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ShardEnvelope<T> {
@@ -57,15 +54,13 @@ pub(super) async fn forward(
     shard: ShardId,
     statements: &[(Statement, Consistency)],
     deadline: Instant,
-    schema: SchemaVersion,
 ) -> Result<Vec<Reply>, Outcome> {
     let may_be_cart = matches!(statements, [(Statement::Command(first), _), ..]
         if first.has_options() || !first.is_place());
     let trace = Recorder::current().map(|recorder| (recorder, runtime::now()));
-    // An older build would refuse a newer frame, which the caller would see as a lost quorum.
-    let (kind, body) = if trace.is_some() && schema >= SchemaVersion::TRACED_FORWARD {
+    let (kind, body) = if trace.is_some() {
         (TRACED_FORWARD_FRAME, ShardEnvelope::encode(shard, statements, deadline))
-    } else if may_be_cart && schema >= COMPACT_FORWARD_SINCE {
+    } else if may_be_cart {
         let compact =
             Vec::from_iter(statements.iter().map(|it| (CompactStatement::of(&it.0), it.1)));
         (COMPACT_FORWARD_FRAME, ShardEnvelope::encode(shard, compact, deadline))

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::{BoxFuture, join_all};
 use holdfast_ledger::planted::{Fault, planted};
-use holdfast_ledger::{Command, NodeId, ShardId};
+use holdfast_ledger::{NodeId, ShardId};
 use tokio::sync::watch;
 
 use super::reports::ReportHook;
@@ -23,7 +23,6 @@ use crate::duties::{
 use crate::feed::EventFeed;
 use crate::membership::{Coordinator, Reconciler};
 use crate::peer::Network;
-use crate::raft::PackedCommand;
 use crate::routing::{
     MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, is_referred, no_such_shard,
 };
@@ -209,9 +208,6 @@ impl Service {
         let Some(handle) = self.router.shard(shard) else {
             return vec![no_such_shard(); statements.len()];
         };
-        for (statement, _) in &statements {
-            adopt_version_of_deletion(handle, statement);
-        }
         let address = |(statement, consistency)| Addressed { shard, statement, consistency };
         let statements: Vec<_> = statements.into_iter().map(address).collect();
         if statements.len() == 1
@@ -222,7 +218,6 @@ impl Service {
             }
             return vec![self.exchange.wait_if_dry(&statements[0], reply, deadline).await];
         }
-        self.exchange.supply_final_changes(&statements, deadline).await;
         let mut routed = self.router.answer_locally(statements, deadline).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         routed.replies
@@ -251,7 +246,6 @@ impl Service {
         deadline: Instant,
         hop: Hop,
     ) -> Routed {
-        self.exchange.supply_final_changes(&statements, deadline).await;
         let mut routed = self.router.route(shard, statements, deadline, hop).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         self.router.forward_moved(&mut routed, deadline, hop).await;
@@ -289,16 +283,5 @@ impl Service {
             replies.extend(positions.into_iter().zip(routed.replies));
         }
         replies
-    }
-}
-
-/// Lets a shard write the version of a forwarded conditional deletion. Its sender has checked that
-/// the cluster writes that version. This node may lag, and under the older rules a successor of the
-/// item would reuse the revision.
-#[inline]
-fn adopt_version_of_deletion(handle: &ShardHandle, statement: &Statement) {
-    let Statement::Command(PackedCommand::Other(command)) = statement else { return };
-    if matches!(**command, Command::DeleteAtRevision(_)) && !planted(Fault::UpgradeMissed) {
-        handle.write_as(command.since());
     }
 }

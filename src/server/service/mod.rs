@@ -46,6 +46,6 @@ pub(crate) use reads::pace::ReadPace;
 pub(crate) use reads::paid::SalesCheckError;
 pub(crate) use reads::sales::SalesHistory;
 pub use reports::ReportWriter;
-pub(crate) use reports::{REPORT_FRAME, ReportHook, ask_members};
+pub(crate) use reports::{ReportHook, ask_members};
 pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};
 pub(crate) use volumes::VolumeFate;

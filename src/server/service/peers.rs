@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::access::ACCESS_FRAME;
 use super::entrance::Service;
 use super::reports::REPORT_FRAME;
-use crate::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
+use crate::feed::EVENTS_FRAME;
 use crate::membership::MEMBER_RPC_FRAME;
 use crate::peer::{Conversation, ReplyTo};
 use crate::routing::{
@@ -51,7 +51,7 @@ impl Conversation for ForwardConversation {
                 Some(report) => reply_to.send_in_parts(report),
                 None => reply_to.refuse("this node cannot give that report"),
             },
-            _ => reply_to.refuse(UNKNOWN_FRAME),
+            _ => reply_to.refuse("this connection carries forwarded questions only"),
         }
     }
 }

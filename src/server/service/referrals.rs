@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use holdfast_ledger::{
     Answer, Command, Found, KeyScope, PauseReason, PlaceOptions, Query, Receipt, Referral, Refusal,
-    SchemaVersion, ScopeRef, ShardId,
+    ScopeRef, ShardId,
 };
 
 use super::entrance::Service;
@@ -14,9 +14,6 @@ use crate::raft::{PackedCommand, PackedPlace};
 use crate::routing::{Routed, ShardGroups, is_referred};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Hop, Outcome, Reply, Statement};
-
-/// The first version in which a count may carry `promised_elsewhere`.
-const PROMISED_ELSEWHERE_SINCE: SchemaVersion = SchemaVersion::TENTH;
 
 /// The pause before a copy that has not heard of the collapse is asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
@@ -134,9 +131,7 @@ impl Service {
                 promised = taken.fold(promised, u64::saturating_add);
             }
             count.shipped_elsewhere = Some(shipped);
-            let home = self.router.shard(self.router.homes.of(count.name.borrowed()))?;
-            let has_schema = home.replica.schema.version() >= PROMISED_ELSEWHERE_SINCE;
-            count.promised_elsewhere = has_schema.then_some(promised);
+            count.promised_elsewhere = Some(promised);
         } else {
             return None;
         }

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use crate::routing::Router;
 use crate::runtime::Instant;
 
-/// The frame kind of a request for a report. Builds before schema version 6 refuse it.
+/// The frame kind of a request for a report.
 pub(crate) const REPORT_FRAME: u16 = 61;
 
 /// Answers a member's request. Returns `None` for one that it does not know.

@@ -33,10 +33,6 @@ use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::storage::LogPosition;
 
-/// The first version whose commands the gate refuses until it is active. An older replica would
-/// refuse a command of this version as invalid and diverge, and would stop at a later one.
-const VETOED_SINCE: SchemaVersion = SchemaVersion::FIFTH;
-
 /// A command that was admitted and waits for its entry.
 #[derive(Debug)]
 pub(crate) struct AdmittedCommand {
@@ -223,7 +219,7 @@ impl Gate {
     /// Every command passes here on its way to the log.
     #[inline]
     fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
-        let too_new = self.veto_schema(command.since());
+        let too_new = self.veto_schema(command);
         if too_new.is_some() {
             return too_new;
         }
@@ -238,18 +234,16 @@ impl Gate {
         self.holds.throttle(self.tenant_limits.active()?, command, &state.ledger, leader)
     }
 
-    /// Refuses a command that needs a newer version than the active one.
+    /// Refuses a command that needs a newer version than this leader knows to be active. A command
+    /// on an item or a hold also waits for today's rules, because a leader may lag on shard 0.
     #[inline]
-    fn veto_schema(&self, needs: SchemaVersion) -> Option<Reply> {
-        if needs < VETOED_SINCE {
-            return None;
-        }
+    fn veto_schema(&self, command: &PackedCommand) -> Option<Reply> {
         let active = self.replica.schema.version();
-        if needs <= active {
-            return None;
+        let mut needs = command.since();
+        if active < SchemaVersion::OLDEST_SERVED && !matches!(command.scope(), Scope::State) {
+            needs = needs.max(SchemaVersion::OLDEST_SERVED);
         }
-        let why = active.lacks("this change", needs, "an older node could not apply it");
-        Some(Reply::bare(Outcome::NotServing(why)))
+        (needs > active).then(|| Reply::bare(Outcome::NotServing(active.lacks(needs))))
     }
 
     /// Parks a statement until the entries that block it are decided.

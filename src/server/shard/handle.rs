@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast_ledger::{LogIndex, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
+use holdfast_ledger::{LogIndex, NodeId, PauseReason, ShardId, UnixMs};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
@@ -121,7 +121,8 @@ impl ShardHandle {
     }
 
     /// Records the schema version that the cluster writes.
-    pub(crate) fn write_as(&self, version: SchemaVersion) {
+    #[cfg(test)]
+    pub(crate) fn write_as(&self, version: holdfast_ledger::SchemaVersion) {
         self.replica.schema.raise(version);
     }
 

@@ -24,7 +24,7 @@ pub const IDENTITY_FILE: &str = "identity";
 /// Stands in for the identity while `restore` or `recover` writes the directory.
 pub(crate) const UNFINISHED_FILE: &str = "identity.unfinished";
 const IDENTITY_KIND: u16 = 0x0313;
-/// The format of a data directory whose cluster was founded without `--shop`.
+/// The format of a data directory whose cluster has homes by item.
 pub const FORMAT: u16 = 1;
 /// The format in which the rule for homes follows the identity. Builds without that rule refuse it.
 const FORMAT_WITH_RULE: u16 = 2;

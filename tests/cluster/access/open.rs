@@ -22,7 +22,7 @@ async fn pause(fleet: &Fleet, host: &str, header: &str) -> u16 {
 
 #[tokio::test]
 async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
-    let mut fleet = Fleet::prepare(Plan::new(1, 1).set("node.schema_max", 4));
+    let mut fleet = Fleet::prepare(Plan::new(1, 1));
     fleet.listen_publicly(1);
     fleet.unite().await;
     fleet.put_units("ticket", 5).await;
@@ -35,9 +35,6 @@ async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
         assert_eq!(pause(&fleet, "proxy.example", header).await, 200, "{header}");
     }
     assert_eq!(pause(&fleet, "localhost", "Sec-Fetch-Site: cross-site").await, 403);
-    let early = call("", "PUT /admin/v1/tenants/shop").json(json!({"holds": 1}));
-    assert_eq!(early.gets(409, &fleet, 1).await.body["reason"], "schema-version");
-    assert!(!fleet.data_dir(1).join("access").exists());
     assert!(fleet.stderr_of(1).contains("holdfast access require"));
     run(&fleet, "item resume ticket");
     assert!(run(&fleet, "status").stdout.contains("requires no token"));

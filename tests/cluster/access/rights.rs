@@ -83,7 +83,7 @@ async fn every_route_admits_exactly_the_documented_scopes_and_tenants() {
 
 #[tokio::test]
 async fn another_tenants_data_cannot_be_told_from_no_data() {
-    let fleet = secured(Plan::new(1, 2)).await;
+    let fleet = secured(Plan::new(1, 2).by_item()).await;
     let (owner, other) = (shop(&fleet, "default", 1).await, shop(&fleet, "other", 5).await);
     let hold = place(&owner, "ann", "k").gets(201, &fleet, 1).await.text_of("id").to_owned();
     call(&owner, "PUT /v1/items/secret").json(json!({"total": 1})).gets(201, &fleet, 1).await;

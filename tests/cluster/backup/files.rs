@@ -10,7 +10,7 @@ use crate::sales::sell;
 
 #[tokio::test]
 async fn base_goes_to_a_pipe_or_a_directory_that_keeps_what_a_span_needs() {
-    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     // A cluster that has neither items nor checkpoints has a backup too.
     exits(&fleet, "backup --to backup", 0);
     assert_eq!(verified_sales(&fleet, "backup"), 0);

@@ -119,7 +119,7 @@ async fn random_purchase(fleet: &Fleet, dice: &mut SmallRng, number: u64) -> Str
 async fn random_rows_get_the_same_result_from_both_programs() {
     for seed in 0..std::env::var("LAWS_CASES").map_or(2, |it| it.parse().expect("a number")) {
         println!("seed {seed}");
-        let mut fleet = open_shop(Plan::new(1, if seed % 2 == 0 { 1 } else { 4 })).await;
+        let mut fleet = open_shop(Plan::new(1, if seed % 2 == 0 { 1 } else { 4 }).by_item()).await;
         for item in ["cup", "set", "lyon"] {
             exits(&fleet, &format!("item adjust {item} --delta 500"), 0);
         }
@@ -183,7 +183,7 @@ async fn lost_sales_that_a_spreadsheet_has_changed_are_named_when_they_are_recor
 /// A shard without any entry since the upgrade made the rows separate sales, which sold again.
 #[tokio::test]
 async fn rows_are_recorded_as_an_order_beside_idle_shards() {
-    let fleet = open_shop(Plan::new(1, 12)).await;
+    let fleet = open_shop(Plan::new(1, 12).by_item()).await;
     set_all(&fleet, "pause").await;
     write(&fleet, "mug,ann,lost,1,yes");
     exits(&fleet, "sales record --from paid.csv", 0);

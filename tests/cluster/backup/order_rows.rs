@@ -22,7 +22,7 @@ fn write(fleet: &Fleet, rows: &[&str]) {
 async fn order_that_came_back_as_separate_sales_is_neither_sold_again_nor_voided() {
     for (shards, location) in [(1, "berlin|lyon"), (3, "lyon")] {
         // The backup has no book.
-        let mut fleet = open_shop(Plan::new(1, shards)).await;
+        let mut fleet = open_shop(Plan::new(1, shards).by_item()).await;
         exits(&fleet, "backup --to backup", 0);
         write(&fleet, &["set,ann,a,1", "mug,ann,a,1", "lyon,ann,b,2", "cup,ann,c,1,,yes,#7"]);
         restore(&mut fleet, "new", "--sales paid.csv", 0).await;

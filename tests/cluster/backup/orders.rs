@@ -203,7 +203,7 @@ async fn trade(fleet: &Fleet, is_one_shard: bool) -> Vec<ShopOrder> {
 }
 
 async fn paid_orders_come_back_once(shards: u16) {
-    let mut fleet = open_shop(Plan::new(1, shards)).await;
+    let mut fleet = open_shop(Plan::new(1, shards).by_item()).await;
     let orders = trade(&fleet, shards == 1).await;
     let (expected, rows) =
         (figures(&fleet).await, String::from_iter(orders.iter().map(ShopOrder::rows)));

@@ -11,7 +11,7 @@ use crate::regions::{lines_in, markets};
 
 #[tokio::test]
 async fn listed_row_keeps_all_its_items_out_of_the_resume_file() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     for item in ["mug", "007", "poster"] {
         fleet.put_units(item, 5).await;
     }
@@ -33,7 +33,7 @@ async fn listed_row_keeps_all_its_items_out_of_the_resume_file() {
 /// Four European orders were released as well, although their floor kept those units.
 #[tokio::test]
 async fn lost_sale_releases_only_the_order_whose_unit_reaches_its_region() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).shop().set("stock.wait_ms_max", 5_000)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).set("stock.wait_ms_max", 5_000)).await;
     let shop = Clerk::of(&fleet, "default");
     let plans = [(4, 4), (1, 0)];
     shop.define_local("local", plans, json!({})).await;

@@ -132,7 +132,7 @@ fn books_add_up(fleet: &Fleet, file: &Value) {
 
 #[tokio::test]
 async fn restored_orders_read_as_sold_and_open_the_books() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let expired = open_shop(&fleet).await;
     exits(&fleet, "backup --to backup", 0);
     // The restore finds the line of the expired cart without its row.
@@ -162,7 +162,7 @@ async fn restored_orders_read_as_sold_and_open_the_books() {
 
 #[tokio::test]
 async fn running_cluster_records_each_kind_of_order_once_and_only_while_paused() {
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm()).await;
     let (expired, one) = (open_shop(&fleet).await, json!({"quantity": 1}));
     let released = send(&fleet, "mug/holds", "released", &one, 201).await.body;
     change(&fleet, &released, "release", json!({})).await;
@@ -198,7 +198,7 @@ async fn running_cluster_records_each_kind_of_order_once_and_only_while_paused()
 
 #[tokio::test]
 async fn paid_sale_passes_a_draw_and_a_limit_and_pulls_the_units_of_a_spread_item() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let (sale, draw) = (json!({"opens_at": "2099-01-01T00:00:00Z"}), json!({"source": "dice"}));
     let rules = json!({"total": 1, "limit_per_buyer": 1, "sale": sale, "draw": draw});
     fleet.put_item("gig", &rules).await;
@@ -256,7 +256,7 @@ async fn restore_refuses_older_revisions_and_a_recreated_item_keeps_its_sales() 
 
 #[tokio::test]
 async fn lost_exchanges_of_a_line_and_of_a_parcel_are_repeated() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     fleet.put_units("mug", 5).await;
     fleet.put_units("cup", 3).await;
     let held = send(&fleet, "mug/holds", "ann", &cart(), 201).await.body;

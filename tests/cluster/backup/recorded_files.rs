@@ -20,7 +20,7 @@ async fn unshipped_cups(fleet: &Fleet) -> usize {
 
 #[tokio::test]
 async fn shipments_reach_parts_and_lines_and_an_exchange_frees_its_seat() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     open_shop(&fleet).await;
     let seat = send(&fleet, "hall/holds", "ann", &json!({"units": ["s.1"]}), 201).await.body;
     change(&fleet, &seat, "confirm", json!({})).await;
@@ -40,7 +40,7 @@ async fn shipments_reach_parts_and_lines_and_an_exchange_frees_its_seat() {
 
 #[tokio::test]
 async fn running_cluster_refuses_rows_that_would_count_a_sale_twice() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     open_shop(&fleet).await;
     send(&fleet, "mug/holds", "0042", &cart(), 201).await;
     set_all(&fleet, "pause").await;

@@ -26,7 +26,7 @@ async fn tokens(fleet: &Fleet, state: &str) -> f64 {
 /// After a restore, `status` said "nothing to act on" although no call could succeed.
 #[tokio::test]
 async fn status_names_each_step_from_a_restore_to_the_first_sale() {
-    let mut fleet = secured(Plan::new(1, 2)).await;
+    let mut fleet = secured(Plan::new(1, 2).by_item()).await;
     let seller = shop(&fleet, "shop", 5).await;
     fs::write(fleet.dir().join("seller"), &seller).expect("written");
     let operator = "--token-file operator";

@@ -35,7 +35,7 @@ fn void() -> Value {
 /// A callback sold an order that the lost cluster had refunded, and refunded one that it had sold.
 #[tokio::test]
 async fn undecided_keys_wait_for_their_book_and_items_on_four_shards() {
-    let mut fleet = open_shop(Plan::new(1, 4)).await;
+    let mut fleet = open_shop(Plan::new(1, 4).by_item()).await;
     let (single, late) = (json!({"buyer": "ann", "quantity": 1}), json!({"reacquire": true}));
     let place = async |key| send(&fleet, "orders", key, &basket(), 201).await;
     let (sold, ended, held) = (place("sold").await, place("ended").await, place("held").await);

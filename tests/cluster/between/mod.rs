@@ -63,7 +63,7 @@ pub(crate) struct Counter {
 impl Counter {
     pub(crate) async fn open() -> Counter {
         // Without a bound, a manual transfer is not refused beside a new item's distribution.
-        let plan = Plan::new(1, 3).calm().set("stock.transit_percent_max", 100);
+        let plan = Plan::new(1, 3).by_item().calm().set("stock.transit_percent_max", 100);
         Counter { fleet: Fleet::start(plan).await, serial: Cell::new(0) }
     }
 

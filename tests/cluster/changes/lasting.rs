@@ -47,7 +47,7 @@ async fn answers_as_before(shop: Clerk<'_>, first: &Value) {
 
 #[tokio::test]
 async fn list_and_receipts_outlast_a_checkpoint_a_killed_leader_and_a_regroup() {
-    let mut plan = Plan::new(3, 3).brisk();
+    let mut plan = Plan::new(3, 3).by_item().brisk();
     plan.shards = 1;
     let (mut fleet, tenant) = (Fleet::start(plan).await, &tenant_on(2));
     let first = &Box::pin(trade(Clerk::of(&fleet, tenant))).await;

@@ -80,7 +80,7 @@ async fn paid_order_keeps_its_id_and_its_rules_through_a_follower() {
 
 /// Runs all cases on a new `--shop` cluster.
 pub(crate) async fn run_cases(rounds: &[CaseRound]) -> Fleet {
-    let plan = Plan::new(2, 2).shop().calm().set("stock.transit_percent_max", 100);
+    let plan = Plan::new(2, 2).calm().set("stock.transit_percent_max", 100);
     let fleet = Fleet::start(plan.set("raft.prefer_every_ms", 86_400_000)).await;
     for shard in 0..2 {
         hand_over(&fleet, shard, 1).await;

@@ -181,7 +181,7 @@ pub(super) async fn order_without_room_still_comes_back(shop: Clerk<'_>) {
 
 #[tokio::test]
 async fn refusals_advise_an_edit_before_the_payment_and_a_change_after_it() {
-    let fleet = Fleet::start(Plan::new(1, 1).shop()).await;
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
     let shop = Clerk::of(&fleet, "default");
     shop.build_hall(4).await;
     let order = says(shop.place("7", "hall=2").await, "201");

@@ -25,8 +25,6 @@ async fn assert_closed(fleet: &Fleet, node: usize) {
 async fn required_cluster_is_closed_while_founding_joining_restarting_and_recovered() {
     let mut fleet = prepare(Plan::new(1, 1).spares(1));
     fleet.set_on(1, "access.mode", "required");
-    // At version 4 the ledger cannot store the mode, as after a crash during `cluster init`.
-    fleet.set_on(1, "node.schema_max", 4);
     fleet.start_node(1);
     assert_closed(&fleet, 1).await;
     // A 401 would keep the clients of a wiped or removed node from trying another node.
@@ -35,14 +33,12 @@ async fn required_cluster_is_closed_while_founding_joining_restarting_and_recove
     let dir = fleet.dir().display().to_string();
     let flags = format!("--shards 1 --plan {dir}/plan --token-file {dir}/operator");
     run(&fleet, &format!("cluster init --nodes {} {flags}", fleet.url(1)));
+    let token = shop(&fleet, "shop", 5).await;
     fleet.kill(1);
     fleet.set_on(1, "access.mode", "open");
-    fleet.set_on(1, "node.schema_max", 5);
     fleet.start_node(1);
     assert_closed(&fleet, 1).await;
     fleet.wait_ready().await;
-    everywhere(&fleet, "POST /admin/v1/cluster/upgrade", json!({})).await;
-    let token = shop(&fleet, "shop", 5).await;
 
     let invite = call(OPERATOR, "POST /admin/v1/nodes").json(json!({}));
     let invited = invite.gets(202, &fleet, 1).await;
@@ -100,7 +96,7 @@ async fn node_that_requires_tokens_becomes_open_when_it_joins_an_open_cluster() 
 
 #[tokio::test]
 async fn outage_of_shard_0_stops_neither_sales_nor_a_pause_and_loses_no_audit_record() {
-    let (fleet, sluices) = Sluices::start(Plan::new(3, 2)).await;
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 2).by_item()).await;
     let created = run(&fleet, "token create --tenant default --scope sell,configure --name all");
     let (token, mut item) = (created.stdout.trim(), "a".to_owned());
     fleet.put_units(&item, 5).await;

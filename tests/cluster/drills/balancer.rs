@@ -25,7 +25,7 @@ async fn visits(fleet: &Fleet) -> (f64, f64) {
 /// A balancer that polls all buckets makes 2,560 visits a second on each shard.
 #[tokio::test]
 async fn idle_items_get_only_the_slow_pass_and_a_sale_brings_a_refill() {
-    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     let items = Vec::from_iter((0..200).map(|number| format!("item-{number}")));
     let rules = json!({"total": 20, "regions": {"eu": {"quota": 10}, "us": {"quota": 10}}});
     for some in items.chunks(32) {
@@ -59,7 +59,7 @@ async fn idle_items_get_only_the_slow_pass_and_a_sale_brings_a_refill() {
 /// pass leads to bucket 0.
 #[tokio::test]
 async fn quota_that_lacked_surplus_is_met_after_a_restart() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     let regions = json!({"a": {"quota": 1}, "b": {"quota": 10}});
     fleet
         .put_item("x", &json!({"total": 11, "regions": regions, "hold": {"ttl_ms": 600_000}}))

@@ -34,7 +34,7 @@ async fn buyers_beside_any_change_of_an_item_get_nothing_that_its_start_and_end_
 /// A copy that has not heard of the limit would take the new units and sell them without it.
 #[tokio::test]
 async fn import_raises_no_total_until_every_shard_has_the_rules() {
-    let (fleet, sluices) = Sluices::start(Plan::new(3, 2)).await;
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 2).by_item()).await;
     fleet.put_item("ticket", &json!({"total": 0, "buckets": 2})).await;
     let copy = 1 - fleet.shard_of("ticket").await;
     let file = fleet.dir().join("stock.csv").display().to_string();

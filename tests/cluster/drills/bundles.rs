@@ -53,7 +53,7 @@ async fn buy(
 
 #[tokio::test]
 async fn passes_never_exceed_a_day_and_sell_its_last_unit_through_the_death_of_a_leader() {
-    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item()).await;
     for day in DAYS {
         fleet.put_units(day, CAPACITY).await;
     }

@@ -52,7 +52,7 @@ async fn buy(caller: &mut Caller, nodes: &[SocketAddr], buyer: usize) -> Option<
 
 #[tokio::test]
 async fn crossing_carts_are_sold_whole_through_the_death_of_a_leader() {
-    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item()).await;
     for item in ITEMS {
         fleet.put_units(item, UNITS as u64).await;
     }

@@ -107,6 +107,7 @@ async fn be_slow(mut caller: Caller, slow: Slow) -> Duration {
 async fn silent_and_slow_clients_are_closed_in_time_and_disturb_nobody() {
     many_descriptors();
     let plan = Plan::new(3, 2)
+        .by_item()
         .calm()
         .undisturbed()
         .set("http.header_timeout_ms", PATIENCE_MS)
@@ -143,7 +144,7 @@ async fn silent_and_slow_clients_are_closed_in_time_and_disturb_nobody() {
 #[tokio::test]
 async fn thousands_of_idle_connections_are_kept_and_served() {
     many_descriptors();
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm()).await;
     fleet.put_units("ticket", 1_000_000).await;
     let mut idle = Vec::new();
     for n in 0..rounds(2_400) {

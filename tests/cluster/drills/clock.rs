@@ -34,7 +34,7 @@ async fn leads_anything(fleet: &Fleet, node: usize) -> bool {
 #[tokio::test]
 async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let seed = seed();
-    let plan = Plan::new(3, 2).set("clock.offset_ms_max", 1_500);
+    let plan = Plan::new(3, 2).by_item().set("clock.offset_ms_max", 1_500);
     let Some((fleet, clocks)) = fleet_with_clocks(plan).await else { return };
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 8, seed);

@@ -95,7 +95,7 @@ async fn shoe_that_is_collapsed_in_its_rush_sells_exactly_and_is_changed_shipped
     let buyers = std::env::var("HOLDFAST_COLLAPSE_BUYERS").ok();
     let buyers: usize = buyers.map_or(1_000, |it| it.parse().expect("a number"));
     let stock = buyers as u64 / 5 * 4;
-    let mut fleet = Fleet::start(Plan::new(3, 4).shop().brisk()).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).brisk()).await;
     fleet.put_item("shoe", &json!({"total": stock, "buckets": 4, "limit_per_buyer": 1})).await;
     fleet.put_units("larger", 1).await;
     let nodes = fleet.all_http();

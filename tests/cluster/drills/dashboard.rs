@@ -217,7 +217,7 @@ async fn dashboard_shows_a_draw_and_a_waiting_list() {
 
 #[tokio::test]
 async fn owner_and_support_find_items_seats_and_holds() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let Some(browser) = Browser::start().await else { return };
     import(&fleet, 45);
     let encoded = holdfast::client::path_segment(MARKUP);

@@ -45,7 +45,7 @@ async fn delete(fleet: &Fleet, id: usize, item: &str, within_ms: &str) -> Answer
 /// deleted item while the key makes a hold in the new one.
 #[tokio::test]
 async fn a_key_is_voided_in_the_life_that_an_item_has_now() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     for round in 0..8_usize {
         let item = format!("ticket-{round}");
         let away = make_known(&fleet, &item).await;
@@ -72,7 +72,7 @@ async fn a_key_is_voided_in_the_life_that_an_item_has_now() {
 /// A retryable error here would make callers retry for ever.
 #[tokio::test]
 async fn changes_of_a_deleted_items_holds_find_nothing_on_any_shard() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     let away = make_known(&fleet, "ticket").await;
     let gone = delete(&fleet, 1, "ticket", "20000").await;
     assert_eq!(gone.status, 200, "{gone:?}");
@@ -91,7 +91,7 @@ async fn changes_of_a_deleted_items_holds_find_nothing_on_any_shard() {
 /// A create must not report success for an item that is about to disappear.
 #[tokio::test]
 async fn an_item_that_is_being_deleted_is_made_anew_when_that_has_ended() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     make_known(&fleet, "ticket").await;
     let home = fleet.leader_of("ticket").await;
     let mut other = None;
@@ -119,7 +119,7 @@ async fn an_item_that_is_being_deleted_is_made_anew_when_that_has_ended() {
 
 #[tokio::test]
 async fn repeated_conditional_deletion_spares_the_successor_of_a_spread_item() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     for status in [200, 412] {
         fleet.put_item("gig", &json!({"total": 10, "buckets": 2})).await;
         let headers = [("If-Match", "\"1\""), ("Holdfast-Deadline-Ms", "10000")];
@@ -130,7 +130,7 @@ async fn repeated_conditional_deletion_spares_the_successor_of_a_spread_item() {
 
 #[tokio::test]
 async fn old_key_makes_a_new_hold_as_soon_as_the_item_is_made_again() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     for round in 0..3 {
         let item = format!("ticket-{round}");
         let away = make_known(&fleet, &item).await;

@@ -134,8 +134,10 @@ async fn node_killed_on_a_full_disk_starts_by_its_ballast_or_asks_for_space() {
 
 /// Prepares three nodes, some with their own small disk. Returns `None` if mounting is not allowed.
 async fn with_small_disks(small: &[usize]) -> Option<(Fleet, Vec<SmallDisk>)> {
-    let plan =
-        Plan::new(3, 2).set("peer.append_bytes_max", 1 << 18).set("log.segment_bytes", 1 << 20);
+    let plan = Plan::new(3, 2)
+        .by_item()
+        .set("peer.append_bytes_max", 1 << 18)
+        .set("log.segment_bytes", 1 << 20);
     let mut fleet = Fleet::prepare(plan);
     let mut disks = Vec::new();
     for id in small {

@@ -87,7 +87,7 @@ async fn end_all(mut fleet: Fleet, to: &Path, names: &[&str]) {
 
 async fn prepare() -> Prepared {
     let dir = tempfile::tempdir().expect("a directory");
-    let plan = Plan::new(3, 2).set("checkpoint.interval_ms", 1_000).calm();
+    let plan = Plan::new(3, 2).by_item().set("checkpoint.interval_ms", 1_000).calm();
     let fleet = Fleet::start(plan).await;
     for n in 0..4 {
         fleet.put_units(&format!("ticket-{n}"), 1_000_000).await;
@@ -96,7 +96,7 @@ async fn prepare() -> Prepared {
     let cluster_id = fleet.view(1).await.expect("it answers").cluster_id.expect("a cluster");
     let first = fleet.http(1).to_string();
     end_all(fleet, dir.path(), &["n1", "n2", "n3"]).await;
-    let other = Fleet::start(Plan::new(1, 2).set("checkpoint.interval_ms", 1_000)).await;
+    let other = Fleet::start(Plan::new(1, 2).by_item().set("checkpoint.interval_ms", 1_000)).await;
     for n in 0..4 {
         other.put_units(&format!("ticket-{n}"), 1_000_000).await;
     }

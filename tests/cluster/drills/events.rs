@@ -11,7 +11,7 @@ use self::feed_reader::Consumer;
 use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};
 
 fn plan(nodes: usize, shards: u16) -> Plan {
-    Plan::new(nodes, shards).calm().set("checkpoint.interval_ms", 200)
+    Plan::new(nodes, shards).by_item().calm().set("checkpoint.interval_ms", 200)
 }
 
 /// Places 200 holds and ends a few. One more expires at once.

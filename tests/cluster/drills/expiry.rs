@@ -144,7 +144,7 @@ async fn judge(fleet: &Fleet, total: u64, outcomes: &BTreeMap<String, Answer>) -
 #[tokio::test]
 async fn confirm_and_expire_of_one_hold_never_both_happen() {
     let mut dice = Dice(seed());
-    let fleet = Fleet::start(Plan::new(3, 2).calm().undisturbed()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().calm().undisturbed()).await;
     let count = rounds(2_000);
     let rules = json!({"ttl_ms": 5_000, "max_ttl_ms": 600_000});
     fleet.put_item("ticket", &json!({"total": count, "hold": rules})).await;

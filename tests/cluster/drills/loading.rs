@@ -331,8 +331,10 @@ async fn indexes(fleet: &Fleet, node: usize, which: &str) -> [u64; 3] {
 async fn cluster_restarted_from_checkpoints_answers_as_before_with_every_feature() {
     let receiver = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}", receiver.local_addr().expect("it is bound"));
-    let plan =
-        Plan::new(3, 3).set("events.webhook_origins", &url).set("checkpoint.interval_ms", 500);
+    let plan = Plan::new(3, 3)
+        .by_item()
+        .set("events.webhook_origins", &url)
+        .set("checkpoint.interval_ms", 500);
     let mut fleet = secured(plan.calm().set("stock.transit_percent_max", 50)).await;
     let token = token(&fleet, Some("shop"), &["read", "sell", "configure"]).await;
     let mut room = Showroom { fleet: &fleet, token, requests: Vec::new() };

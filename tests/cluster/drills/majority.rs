@@ -47,7 +47,7 @@ async fn leader_keeps_selling_if_no_node_admits_a_new_connection() {
 /// Node 3 refused node 4 as unknown, also after restarts, and advised replacing it.
 #[tokio::test]
 async fn voter_that_slept_through_a_replacement_sells_with_the_new_node() {
-    let mut fleet = Fleet::start(Plan::new(3, 2).spares(1)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).by_item().spares(1)).await;
     fleet.put_units("ticket", 100).await;
     fleet.kill(3);
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/2/replace").await;
@@ -65,7 +65,7 @@ async fn voter_that_slept_through_a_replacement_sells_with_the_new_node() {
 /// The follower misses entries, so only node 1 can lead, and it must call the new address.
 #[tokio::test]
 async fn status_names_the_step_that_lets_a_moved_follower_complete_the_majority() {
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).by_item()).await;
     fleet.put_units("ticket", 100).await;
     let old = fleet.peer(3);
     fleet.kill(3);

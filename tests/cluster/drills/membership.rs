@@ -21,7 +21,7 @@ use tokio::time::Instant;
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 fn three_and(spares: usize) -> Plan {
-    Plan::new(3, 2).spares(spares)
+    Plan::new(3, 2).by_item().spares(spares)
 }
 
 /// The leader of every shard transfers its leaderships before its removal. It then explains why it
@@ -29,7 +29,7 @@ fn three_and(spares: usize) -> Plan {
 #[tokio::test]
 async fn leader_of_every_shard_is_removed_with_a_short_pause_and_says_why_ever_after() {
     let seed = seed();
-    let mut fleet = Fleet::start(Plan::new(3, 3).spares(1)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 3).by_item().spares(1)).await;
     fleet.put_units("ticket", 1_000_000).await;
     fleet.add(4).await;
     for shard in 0..3 {
@@ -476,7 +476,7 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
 /// not wait for that transfer first.
 #[tokio::test]
 async fn only_node_is_replaced_and_the_new_one_sells_on() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).spares(1)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item().spares(1)).await;
     fleet.put_units("ticket", 1_000).await;
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/1/replace").await;
     fleet.join(2, 1, &token.expect("a token")).await;

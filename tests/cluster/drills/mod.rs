@@ -52,7 +52,6 @@ mod steps;
 mod stopped;
 mod traces;
 mod twins;
-mod versions;
 mod volumes;
 mod waiting;
 mod year;

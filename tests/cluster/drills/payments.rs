@@ -23,7 +23,7 @@ async fn payments_get_one_verdict_on_four_shards() {
 }
 
 async fn payments_get_one_verdict(shards: u16) {
-    let mut fleet = Fleet::prepare(Plan::new(3, shards).calm());
+    let mut fleet = Fleet::prepare(Plan::new(3, shards).by_item().calm());
     let Some(clock) = Clock::new(fleet.dir().join("clock")) else { return };
     fleet.ids().for_each(|id| clock.drive(&mut fleet, id));
     fleet.unite().await;

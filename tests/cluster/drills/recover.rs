@@ -60,7 +60,8 @@ async fn serve_recovered(fleet: &mut Fleet, id: usize) {
 
 #[tokio::test]
 async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_resumed() {
-    let mut fleet = Fleet::start(Plan::new(3, 2).set("checkpoint.interval_ms", 500)).await;
+    let mut fleet =
+        Fleet::start(Plan::new(3, 2).by_item().set("checkpoint.interval_ms", 500)).await;
     fleet.put_units("plain", 200).await;
     put_spread(&fleet, "spread").await;
     let granted = sell(&fleet).await;
@@ -156,7 +157,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
 /// Node 3 is down while two carts are placed, and then catches up on the carts' shard only.
 #[tokio::test]
 async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume() {
-    let (mut fleet, sluices) = Sluices::start(Plan::new(3, 2)).await;
+    let (mut fleet, sluices) = Sluices::start(Plan::new(3, 2).by_item()).await;
     let [shirt, lamp] = [0, 1].map(|nth| item_on(0, nth));
     let seat = item_on(1, 0);
     fleet.put_units(&shirt, 5).await;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 #[tokio::test]
 async fn rolling_restart_under_load_loses_nothing_and_every_node_ends_in_good_order() {
     let seed = seed();
-    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item()).await;
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 12, seed);
     let mut ends = Vec::new();
@@ -48,7 +48,7 @@ async fn rolling_restart_under_load_loses_nothing_and_every_node_ends_in_good_or
 async fn node_ends_in_time_beside_half_sent_requests_and_idle_connections() {
     use tokio::io::AsyncWriteExt;
     let seed = seed();
-    let mut fleet = Fleet::start(Plan::new(3, 2).set("http.drain_ms", 2_000)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).by_item().set("http.drain_ms", 2_000)).await;
     fleet.put_units("ticket", 1_000_000).await;
     let leader = fleet.leader_of("ticket").await;
     let mut half = Vec::new();

@@ -7,7 +7,7 @@ use crate::resume::resume;
 
 #[tokio::test]
 async fn dead_shard_fails_only_its_rows_and_a_dead_cluster_stops_the_command() {
-    let (mut fleet, sluices) = Sluices::start(Plan::new(3, 2).calm()).await;
+    let (mut fleet, sluices) = Sluices::start(Plan::new(3, 2).by_item().calm()).await;
     let (mut rows, mut alive) = (String::new(), 0);
     for item in (0..12).map(|number| format!("item-{number}")) {
         fleet.put_units(&item, 1).await;

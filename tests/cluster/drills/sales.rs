@@ -37,7 +37,7 @@ async fn export_and_kill(books: &Accountant, dice: &mut Dice) -> usize {
 
 #[tokio::test]
 async fn units_sum_to_the_audit_although_the_export_and_leaders_are_killed() {
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).by_item()).await;
     let (mut books, mut dice, mut killed) = (Accountant::new(&fleet, "books"), Dice(seed()), 0);
     fleet.put_item("spread", &json!({"total": 1_000_000, "buckets": 2})).await;
     fleet.put_units("plain", 1_000_000).await;
@@ -99,7 +99,7 @@ async fn events_that_are_gone_stop_the_first_run_and_a_later_one_until_the_gap_i
 
 #[tokio::test]
 async fn export_goes_on_after_a_recovery_without_repeating_a_sale() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let mut books = Accountant::new(&fleet, "books");
     fleet.put_units("ticket", 100).await;
     sell(&fleet, "ticket", json!({"quantity": 1, "buyer": "exported"})).await;

@@ -11,7 +11,8 @@ async fn leader_of(fleet: &Fleet, shard: u16) -> usize {
 /// A region's buckets are on shards led by its nodes, and preferred leaders return.
 #[tokio::test]
 async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
-    let mut fleet = Fleet::prepare(Plan::new(3, 4).patient().set("raft.prefer_every_ms", 300));
+    let mut fleet =
+        Fleet::prepare(Plan::new(3, 4).by_item().patient().set("raft.prefer_every_ms", 300));
     for (id, region) in [(1, "eu"), (2, "us"), (3, "asia")] {
         fleet.set_on(id, "node.region", region);
     }

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 #[tokio::test]
 async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_behind() {
     // On a busy machine, a poll of all buckets outlasts the default age of its verdict.
-    let plan = Plan::new(3, 4).calm().set("stock.sold_out_age_ms_max", 2_000);
+    let plan = Plan::new(3, 4).by_item().calm().set("stock.sold_out_age_ms_max", 2_000);
     let fleet = Fleet::start(plan.set("stock.wait_ms_max", 2_000)).await;
     put_spread(&fleet, "ticket", 100, 4).await;
     let buyers = rounds(10_000);
@@ -41,7 +41,7 @@ async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_be
 
 #[tokio::test]
 async fn holds_of_every_bucket_are_reached_by_their_ids_and_keys_through_every_node() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     put_spread(&fleet, "ticket", 400, 4).await;
     wait_spread(&fleet, "ticket").await;
     let mut ids = BTreeSet::new();
@@ -86,7 +86,7 @@ async fn holds_of_every_bucket_are_reached_by_their_ids_and_keys_through_every_n
 /// A retry after its bucket has run dry must find its hold, and no other bucket's unit.
 #[tokio::test]
 async fn retry_after_exhaustion_takes_no_second_unit() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     put_spread(&fleet, "ticket", 40, 4).await;
     let mut holds = BTreeMap::new();
     for n in 0..40_usize {
@@ -118,7 +118,8 @@ async fn retry_after_exhaustion_takes_no_second_unit() {
 
 #[tokio::test]
 async fn request_larger_than_any_buckets_rest_is_served_by_all_of_them_together() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm().set("stock.wait_ms_max", 1_000)).await;
+    let fleet =
+        Fleet::start(Plan::new(3, 4).by_item().calm().set("stock.wait_ms_max", 1_000)).await;
     put_spread(&fleet, "ticket", 40, 4).await;
     wait_spread(&fleet, "ticket").await;
     // Each of the four buckets has ten units.
@@ -146,7 +147,7 @@ fn owner_of(layout: &Answer, buyer: &str) -> Value {
 /// some of the layouts yet.
 #[tokio::test]
 async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     for round in 0..4_usize {
         let items: Vec<String> = (0..6).map(|n| format!("item-{round}-{n}")).collect();
         for item in &items {
@@ -211,7 +212,7 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
 
 #[tokio::test]
 async fn leaders_of_eight_buckets_over_four_shards_are_killed_and_all_is_sold_once() {
-    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item()).await;
     let regions = json!({
         "eu": {"quota": 1_400, "buckets": 4},
         "us": {"quota": 1_600, "buckets": 4},
@@ -223,7 +224,7 @@ async fn leaders_of_eight_buckets_over_four_shards_are_killed_and_all_is_sold_on
 
 #[tokio::test]
 async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shards() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     put_spread(&fleet, "ticket", 100, 4).await;
     wait_spread(&fleet, "ticket").await;
     let more = json!({"delta": 20, "reason": "more"});
@@ -277,7 +278,7 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
 /// and are written off if it succeeds, even while buyers race for them.
 #[tokio::test]
 async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_too_few() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     put_spread(&fleet, "ticket", 400, 4).await;
     wait_spread(&fleet, "ticket").await;
     let most = json!({"quantity": 280, "buyer": "most"});
@@ -324,7 +325,7 @@ async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_t
 /// Covers solidusio/solidus #3020.
 #[tokio::test]
 async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     for round in 0..rounds(4) {
         let item = format!("last-{round}");
         // The one unit lies in bucket 0; three of four buyers belong to others.
@@ -381,7 +382,7 @@ async fn change_regions(fleet: &Fleet, eu: u64, us: u64, floor: u64) -> Answer {
 /// the-events-calendar/event-tickets #2520.
 #[tokio::test]
 async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     let regions = json!({
         "eu": {"quota": 6, "buckets": 2},
         "us": {"quota": 4, "floor": 4, "buckets": 2},
@@ -469,7 +470,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
 /// Covers vendurehq/vendure #4030.
 #[tokio::test]
 async fn what_is_taken_in_one_bucket_is_not_given_again_from_another() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     put_spread(&fleet, "ticket", 25, 2).await;
     wait_spread(&fleet, "ticket").await;
     for (key, quantity) in [("a", 13), ("b", 12)] {
@@ -484,7 +485,7 @@ async fn what_is_taken_in_one_bucket_is_not_given_again_from_another() {
 /// once.
 #[tokio::test]
 async fn other_buckets_sell_on_while_the_leader_of_one_is_dead() {
-    let mut fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     put_spread(&fleet, "ticket", 40_000, 4).await;
     wait_spread(&fleet, "ticket").await;
     let shard = buckets_of(&layout(&fleet, "ticket").await)[1]["shard"].as_u64().expect("a shard");
@@ -517,7 +518,7 @@ async fn other_buckets_sell_on_while_the_leader_of_one_is_dead() {
 
 #[tokio::test]
 async fn eight_buckets_of_two_regions_over_four_shards_sell_out_to_the_last_unit() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).by_item().calm()).await;
     let regions = json!({
         "eu": {"quota": 150, "buckets": 4},
         "us": {"quota": 50, "buckets": 4},

@@ -200,7 +200,7 @@ impl Drill {
 #[tokio::test]
 async fn operation_interrupted_at_any_step_finishes_without_loss() {
     let seed = seed();
-    let fleet = Fleet::start(Plan::new(3, 2).spares(2)).await;
+    let fleet = Fleet::start(Plan::new(3, 2).by_item().spares(2)).await;
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 4, seed);
     buying.wait_grants(20).await;

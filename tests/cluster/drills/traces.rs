@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use holdfast_ledger::SchemaVersion;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -34,32 +33,29 @@ async fn receive(collector: &TcpListener) -> Vec<Value> {
 
 #[tokio::test]
 async fn sampled_placement_is_traced_through_its_hop_and_commit() {
-    for schema in [4, SchemaVersion::NEWEST.0] {
-        let (fleet, collector) = start(Plan::new(3, 1).set("node.schema_max", schema)).await;
-        fleet.put_units("a", 5).await;
-        let leader = fleet.leader_of("a").await;
-        // Each span's name, and the position of its parent.
-        let mut forwarded = vec![("hop", 0), ("waiting", 1), ("commit", 1)];
-        forwarded.truncate(if schema == 4 { 1 } else { 3 });
-        let local = vec![("waiting", 0), ("commit", 0)];
-        for (node, expected) in [(leader, local), (fleet.others(leader)[0], forwarded)] {
-            fleet.settle().await;
-            let (mut caller, order) = (fleet.caller(node), json!({"quantity": 1}));
-            let headers = [("Idempotency-Key", &*format!("k{node}")), ("traceparent", SAMPLED)];
-            let placed = caller.send("POST", &place_path("a"), &headers, Some(&order)).await;
-            let (placed, spans) = (placed.expect("an answer"), receive(&collector).await);
-            assert_eq!((placed.status, spans.len()), (201, expected.len() + 1), "{spans:?}");
-            assert_eq!(spans[0]["name"], "POST /v1/items/{item}/holds");
-            assert_eq!(spans[0]["parentSpanId"], "00000000000000cd");
-            for (span, (name, parent)) in spans[1..].iter().zip(expected) {
-                let (parent, start, end) = (&spans[parent], "startTimeUnixNano", "endTimeUnixNano");
-                assert!(span["name"] == name && span["traceId"] == TRACE, "{span}");
-                assert_eq!(span["parentSpanId"], parent["spanId"]);
-                let times = [&parent[start], &span[start], &span[end], &parent[end]];
-                assert!(times.map(Value::as_str).is_sorted(), "{times:?}");
-                let entry = span["attributes"][1]["value"]["stringValue"].as_str();
-                assert_eq!(entry, placed.header("holdfast-commit").filter(|_| name == "commit"));
-            }
+    let (fleet, collector) = start(Plan::new(3, 1)).await;
+    fleet.put_units("a", 5).await;
+    let leader = fleet.leader_of("a").await;
+    // Each span's name, and the position of its parent.
+    let forwarded = vec![("hop", 0), ("waiting", 1), ("commit", 1)];
+    let local = vec![("waiting", 0), ("commit", 0)];
+    for (node, expected) in [(leader, local), (fleet.others(leader)[0], forwarded)] {
+        fleet.settle().await;
+        let (mut caller, order) = (fleet.caller(node), json!({"quantity": 1}));
+        let headers = [("Idempotency-Key", &*format!("k{node}")), ("traceparent", SAMPLED)];
+        let placed = caller.send("POST", &place_path("a"), &headers, Some(&order)).await;
+        let (placed, spans) = (placed.expect("an answer"), receive(&collector).await);
+        assert_eq!((placed.status, spans.len()), (201, expected.len() + 1), "{spans:?}");
+        assert_eq!(spans[0]["name"], "POST /v1/items/{item}/holds");
+        assert_eq!(spans[0]["parentSpanId"], "00000000000000cd");
+        for (span, (name, parent)) in spans[1..].iter().zip(expected) {
+            let (parent, start, end) = (&spans[parent], "startTimeUnixNano", "endTimeUnixNano");
+            assert!(span["name"] == name && span["traceId"] == TRACE, "{span}");
+            assert_eq!(span["parentSpanId"], parent["spanId"]);
+            let times = [&parent[start], &span[start], &span[end], &parent[end]];
+            assert!(times.map(Value::as_str).is_sorted(), "{times:?}");
+            let entry = span["attributes"][1]["value"]["stringValue"].as_str();
+            assert_eq!(entry, placed.header("holdfast-commit").filter(|_| name == "commit"));
         }
     }
 }

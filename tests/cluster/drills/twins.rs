@@ -44,7 +44,8 @@ fn items_of(tenant: &str, stage: usize) -> [String; 2] {
 
 #[tokio::test]
 async fn regrouped_and_recovered_twins_answer_alike() {
-    let mut fleet = Fleet::start(Plan::new(1, SHARDS).set("stock.transit_percent_max", 50)).await;
+    let mut fleet =
+        Fleet::start(Plan::new(1, SHARDS).by_item().set("stock.transit_percent_max", 50)).await;
     let mut past = Box::pin(SharedPast::write(&fleet)).await;
     let before = past.read_holds(&fleet).await;
     let mut answers = Vec::new();

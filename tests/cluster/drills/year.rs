@@ -122,6 +122,7 @@ type Story = (&'static [Good], &'static [(u64, &'static [Chore])], &'static str)
 
 /// The shop sends only members of version 6 here, so each failure is one of that version's rules.
 #[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
 async fn laws_of_the_year_fail_under_the_rules_of_version_6() {
     let stories: [Story; 7] = [
         (&[Mug], &[(0, &[Sell]), (20, &[Cancel]), (28, &[])], "true after repeated calls"),
@@ -138,6 +139,7 @@ async fn laws_of_the_year_fail_under_the_rules_of_version_6() {
 }
 
 #[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
 async fn laws_of_the_year_fail_under_the_rules_of_version_7() {
     let stories: [Story; 3] = [
         (&[Mug], &[(0, &[RefundLate]), (2 * DAY, &[])], "a refunded key can buy"),
@@ -169,8 +171,8 @@ async fn tell(schema: u16, (goods, days, law): Story) {
 
 /// Checks that a story fails under an older schema version, with the words of a law.
 async fn breaks(schema: u16, goods: &[Good], story: impl AsyncFnOnce(&mut Year), law: &str) {
-    let plan = Plan::new(1, 1).set("node.schema_max", schema);
-    let Some(mut year) = Box::pin(Year::open(plan, goods)).await else { return };
+    let fleet = crate::released::migration::prepare_at(schema, Plan::new(1, 1).by_item());
+    let Some(mut year) = Box::pin(Year::on(fleet, goods)).await else { return };
     let failure = AssertUnwindSafe(Box::pin(story(&mut year))).catch_unwind().await.expect_err(law);
     let message = failure.downcast_ref::<String>().expect("a formatted message");
     assert!(message.contains(law), "{law:?} is not in {message:?}");

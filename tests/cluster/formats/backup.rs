@@ -94,8 +94,8 @@ async fn read_back(fleet: &Fleet) -> Value {
 
 async fn make(name: &str) {
     // A later checkpoint would purge the entries of the log file.
-    let plan = Plan::new(1, SHARDS).set("checkpoint.interval_ms", 600_000);
-    let fleet = start_sample(plan, SHARDS, super::NEWEST).await;
+    let plan = Plan::new(1, SHARDS).by_item().set("checkpoint.interval_ms", 600_000);
+    let fleet = start_sample(plan, SHARDS).await;
     let mut tokens = Vec::new();
     for round in 0..ROUNDS {
         add_version_4_records(&fleet, round).await;
@@ -186,7 +186,7 @@ async fn is_restored(name: &str) {
     let sample = formats().join(name);
     let known = fs::read_to_string(sample.with_extension("json")).expect("it is kept");
     let known: Value = serde_json::from_str(&known).expect("JSON");
-    let mut fleet = Fleet::prepare(Plan::new(1, SHARDS));
+    let mut fleet = Fleet::prepare(Plan::new(1, SHARDS).by_item());
     std::os::unix::fs::symlink(sample, fleet.dir().join("backup")).expect("a link");
     let mut verified = report_of(&fleet, "backup verify backup", 0);
     verified["restores"]["age_ms"].take();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::backup::{SAMPLE_KEY, SAMPLE_PUBLIC_KEY, keep_files};
 use super::{formats, kept, pack};
-use crate::backup::{Job, checkpoint, exits, is_refused, names_in, serve};
+use crate::backup::{Job, checkpoint, exits, is_refused, names_in};
 use crate::changes::clerk::{Clerk, lines_of, says};
 use crate::harness::{Clock, Fleet, Plan, SOON, wait_for};
 
@@ -22,7 +22,7 @@ const VOLUMES: &str = "n1/data/history/shard-0";
 const NUMBERS: [&str; 4] = ["a0", "b0", "a1", "b1"];
 
 async fn make() {
-    let plan = Plan::new(1, 1).shop().set("checkpoint.interval_ms", 600_000);
+    let plan = Plan::new(1, 1).set("checkpoint.interval_ms", 600_000);
     let plan = plan.set("log.segment_bytes", 1 << 20).set("peer.append_bytes_max", 1 << 18);
     let mut fleet = Fleet::prepare(plan);
     let clock = Clock::new(fleet.dir().join("clock")).expect("a new sample needs libfaketime");
@@ -102,7 +102,7 @@ async fn volumes_of_a_directory_and_of_a_backup_are_read_to_their_known_contents
     exits(&fleet, "doctor old", 0);
     exits(&fleet, &format!("restore formats/{BACKUP} --to new --closed"), 0);
     for dir in ["old", "new"] {
-        serve(&mut fleet, 1, dir).await;
+        super::migrate(&mut fleet, dir).await;
         assert_eq!(Box::pin(read_back(&fleet)).await, known, "{dir}");
         let clerk = Clerk::of(&fleet, "default");
         says(clerk.place("b0", "mug=2 cap card").await, "409 hold-confirmed");

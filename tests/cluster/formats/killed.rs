@@ -1,11 +1,11 @@
 //! The directories of three nodes with two shards, killed while a cart and a transfer were open.
 //!
 //! The cart is sold, and its line on the other shard is still held. The transfer has left its
-//! donor, and has not arrived. `HOLDFAST_MAKE_KILLED=vN-killed` creates the sample of version N,
-//! with the nodes of `HOLDFAST_CLUSTER_BINARY`.
+//! donor, and has not arrived. `HOLDFAST_MAKE_KILLED=vN-killed` creates the sample of a new version.
 
 use std::fs;
 
+use holdfast_ledger::SchemaVersion;
 use serde_json::{Value, json};
 
 use super::{NEWEST, ask, contents, formats, kept, pack, version_of};
@@ -29,7 +29,7 @@ async fn killed_cluster_of_each_version_finishes_its_cart_and_its_transfer_in_th
 }
 
 fn plan() -> Plan {
-    Plan::new(3, 2).calm().set("stock.transit_percent_max", 100)
+    Plan::new(3, 2).patient().set("stock.transit_percent_max", 100)
 }
 
 fn cart() -> Value {
@@ -42,10 +42,10 @@ fn transfer() -> Value {
 }
 
 async fn make(name: &str) {
-    let version = version_of(name);
-    let plan = plan().set("node.schema_max", version).set("log.segment_bytes", 1 << 20);
+    assert_eq!(version_of(name), NEWEST, "this build writes no other version");
+    let plan = plan().set("log.segment_bytes", 1 << 20);
     let plan = plan.set("peer.append_bytes_max", 1 << 18).set("log.ballast_bytes", 0);
-    let (mut fleet, sluices) = Sluices::start(if version > 5 { plan.shop() } else { plan }).await;
+    let (mut fleet, sluices) = Sluices::start(plan).await;
     let regions = json!({"default": {"quota": 10}, "us": {"quota": 10}});
     fleet.put_item("shoe", &json!({"total": 20, "regions": regions})).await;
     wait_spread(&fleet, "shoe").await;
@@ -77,6 +77,7 @@ async fn make(name: &str) {
 async fn goes_on(name: &str) {
     let (dir, report) = kept(name);
     let mut fleet = Fleet::prepare(plan());
+    fleet.allow_migration();
     for id in fleet.ids() {
         let data = dir.path().join(format!("data/n{id}"));
         assert_eq!(contents(&data), report["nodes"][id - 1], "{name}");
@@ -84,6 +85,16 @@ async fn goes_on(name: &str) {
         fleet.start_node(id);
     }
     confirm_new_addresses(&mut fleet).await;
+    // A dead node must not keep the others from selling.
+    let is_old = version_of(name) < SchemaVersion::OLDEST_SERVED.0;
+    if is_old {
+        fleet.kill(3);
+    }
+    fleet.upgrade().await;
+    if is_old {
+        fleet.start_node(3);
+        fleet.wait_ready().await;
+    }
 
     let is_finished = async || {
         let audit = settled_audit(&fleet, "shoe").await;
@@ -91,9 +102,6 @@ async fn goes_on(name: &str) {
         if units == [20, 17, 0, 3] { Ok(()) } else { Err(audit.text) }
     };
     wait_for("the cart's line is sold, and the transfer has arrived", SOON, is_finished).await;
-    for next in version_of(name)..NEWEST {
-        ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
-    }
     let repeat = fleet.insist(2, &place_path("shoe"), "cart", &cart()).await;
     assert_eq!((repeat.slug(), &repeat.body["hold"]["id"]), ("hold-confirmed", &report["cart"]));
     let repeat = fleet.insist(2, TRANSFERS, "move", &transfer()).await;
@@ -115,5 +123,4 @@ async fn confirm_new_addresses(fleet: &mut Fleet) {
         if finished.code == Some(0) { Ok(()) } else { Err(finished.output()) }
     })
     .await;
-    fleet.wait_ready().await;
 }

@@ -10,7 +10,6 @@ mod after_sale;
 pub(crate) mod backup;
 mod billing;
 mod changes;
-mod doors;
 mod history;
 mod killed;
 pub(crate) mod orders;
@@ -67,7 +66,7 @@ fn files(dir: &Path) -> Vec<String> {
 }
 
 /// Packs each file of a directory as its path, its length and its non-zero blocks.
-fn pack(dir: &Path) -> Vec<u8> {
+pub(crate) fn pack(dir: &Path) -> Vec<u8> {
     let mut out = Vec::new();
     let number = |value: usize, out: &mut Vec<u8>| {
         out.extend_from_slice(&u64::try_from(value).expect("small").to_le_bytes());
@@ -170,10 +169,10 @@ pub(crate) async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> V
     answer.body
 }
 
-/// Founds a cluster of one node at a schema version. From version 7 on, it has old records.
-async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
+/// Founds a cluster of one node that has old records.
+async fn start_sample(plan: Plan, shards: u16) -> Fleet {
     let mut fleet = Fleet::prepare(plan.set("events.webhook_origins", sales::WEBHOOK_ORIGIN));
-    let clock = (version >= 7).then(|| after_sale::turn_back(&mut fleet));
+    let clock = after_sale::turn_back(&mut fleet);
     fleet.start_node(1);
     fleet.wait_up(1).await;
     // The retention is years long, so no record expires.
@@ -185,18 +184,11 @@ async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
     let own = json!({"node": 1, "log_uuid": adopted["log_uuid"], "region": "default",
         "peer_addr": fleet.peer(1).to_string(), "http_addr": fleet.http(1).to_string()});
     ask(&fleet, "/admin/v1/begin", "k", &json!({"members": [own]})).await;
-    fleet.wait_ready().await;
-    for next in 1..version {
-        ask(&fleet, "/admin/v1/cluster/upgrade", &format!("k{next}"), &json!({})).await;
-    }
-    if let Some(clock) = clock {
-        after_sale::add_old_sale(&fleet).await;
-        if version >= 8 {
-            clock.restart_at(&mut fleet, -verdicts::OLD_RECORD_DAYS * 86_400).await;
-            Box::pin(verdicts::add_old_records(&fleet)).await;
-        }
-        clock.restart_at(&mut fleet, 0).await;
-    }
+    fleet.upgrade().await;
+    after_sale::add_old_sale(&fleet).await;
+    clock.restart_at(&mut fleet, -verdicts::OLD_RECORD_DAYS * 86_400).await;
+    Box::pin(verdicts::add_old_records(&fleet)).await;
+    clock.restart_at(&mut fleet, 0).await;
     fleet
 }
 
@@ -207,52 +199,34 @@ pub(crate) async fn make(name: &str) {
         .set("log.segment_bytes", 1 << 20)
         .set("peer.append_bytes_max", 1 << 18)
         .set("checkpoint.interval_ms", 500);
-    let version = version_of(name);
-    let mut fleet = start_sample(plan, 1, version).await;
+    assert_eq!(version_of(name), NEWEST, "this build writes no other version");
+    let mut fleet = start_sample(plan, 1).await;
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
     let (mut sold, mut tokens, mut reads) = (Vec::new(), Vec::new(), serde_json::Map::new());
     for round in 0..2 {
         sold.push(add_version_1_records(&fleet, round).await);
-        if version >= 4 {
-            add_version_4_records(&fleet, round).await;
-        }
-        if version >= 5 {
-            tokens.extend(add_version_5_records(&fleet, round).await);
-            sales::add_records(&fleet, round).await;
-        }
-        if version >= 6 {
-            Box::pin(shop::add_records(&fleet, round)).await;
-            shop::add_growth(&fleet, round, &mut reads).await;
-        }
-        if version >= 7 {
-            Box::pin(after_sale::add_records(&fleet, round)).await;
-            Box::pin(orders::add_records(&fleet, round)).await;
-            Box::pin(orders::add_records_of_one_shard(&fleet, round)).await;
-        }
-        if version >= 8 {
-            Box::pin(verdicts::add_records(&fleet, round)).await;
-            Box::pin(changes::add_records_of_one_shard(&fleet, round)).await;
-        }
-        if version >= 9 {
-            Box::pin(billing::add_records(&fleet, round)).await;
-        }
-        if version >= 10 {
-            Box::pin(regions::add_records(&fleet, round)).await;
-        }
-        if version >= 11 {
-            Box::pin(pools::add_records(&fleet, round)).await;
-            Box::pin(pools::add_delivery(&fleet, round)).await;
-        }
+        add_version_4_records(&fleet, round).await;
+        tokens.extend(add_version_5_records(&fleet, round).await);
+        sales::add_records(&fleet, round).await;
+        Box::pin(shop::add_records(&fleet, round)).await;
+        shop::add_growth(&fleet, round, &mut reads).await;
+        Box::pin(after_sale::add_records(&fleet, round)).await;
+        Box::pin(orders::add_records(&fleet, round)).await;
+        Box::pin(orders::add_records_of_one_shard(&fleet, round)).await;
+        Box::pin(verdicts::add_records(&fleet, round)).await;
+        Box::pin(changes::add_records_of_one_shard(&fleet, round)).await;
+        Box::pin(billing::add_records(&fleet, round)).await;
+        Box::pin(regions::add_records(&fleet, round)).await;
+        Box::pin(pools::add_records(&fleet, round)).await;
+        Box::pin(pools::add_delivery(&fleet, round)).await;
         if round == 0 {
             purge_log(&fleet).await;
         }
     }
-    if version > 1 {
-        let invited = json!({"region": "eu", "valid_ms": 604_800_000});
-        ask(&fleet, "/admin/v1/nodes", "k", &invited).await;
-    }
-    let sales = if version >= 5 { sales::read_back(&fleet).await } else { Value::Null };
-    reads.extend(note_reads(&fleet, version).await);
+    let invited = json!({"region": "eu", "valid_ms": 604_800_000});
+    ask(&fleet, "/admin/v1/nodes", "k", &invited).await;
+    let sales = sales::read_back(&fleet).await;
+    reads.extend(note_reads(&fleet).await);
     fleet.terminate(1);
     fleet.wait_exit(1, SOON).await;
     let data = fleet.data_dir(1);
@@ -268,30 +242,18 @@ pub(crate) async fn make(name: &str) {
     fs::write(formats().join(format!("{name}.json")), text).expect("written");
 }
 
-/// Returns the reads of the records that [`make`] has written for a version.
-async fn note_reads(fleet: &Fleet, version: u16) -> serde_json::Map<String, Value> {
+/// Returns the reads of the records that [`make`] has written.
+async fn note_reads(fleet: &Fleet) -> serde_json::Map<String, Value> {
     let mut reads = serde_json::Map::new();
-    if version >= 6 {
-        let noted = shop::note_reads(fleet, 2, true).await;
-        reads.extend(noted.as_object().cloned().unwrap_or_default());
-    }
-    if version >= 7 {
-        reads.extend(after_sale::note_reads(fleet, 2, true).await);
-        reads.extend(orders::note_reads(fleet, 2, true).await);
-    }
-    if version >= 8 {
-        reads.extend(verdicts::note_reads(fleet).await);
-        reads.extend(changes::note_reads(fleet).await);
-    }
-    if version >= 9 {
-        reads.extend(billing::note_reads(fleet).await);
-    }
-    if version >= 10 {
-        reads.extend(regions::note_reads(fleet, 2).await);
-    }
-    if version >= 11 {
-        reads.extend(pools::note_reads(fleet, 2).await);
-    }
+    let noted = shop::note_reads(fleet, 2, true).await;
+    reads.extend(noted.as_object().cloned().unwrap_or_default());
+    reads.extend(after_sale::note_reads(fleet, 2, true).await);
+    reads.extend(orders::note_reads(fleet, 2, true).await);
+    reads.extend(verdicts::note_reads(fleet).await);
+    reads.extend(changes::note_reads(fleet).await);
+    reads.extend(billing::note_reads(fleet).await);
+    reads.extend(regions::note_reads(fleet, 2).await);
+    reads.extend(pools::note_reads(fleet, 2).await);
     reads
 }
 
@@ -368,6 +330,14 @@ async fn add_version_5_records(fleet: &Fleet, round: u32) -> Vec<Value> {
 pub(crate) async fn rights(fleet: &Fleet, token: &str) -> Value {
     let own = call(token, "GET /v1/self").to(fleet, 1).await.body;
     json!(["reason", "tenant", "scopes", "limits"].map(|name| &own[name]))
+}
+
+/// Starts node 1 on a sample in the fleet's folder, and upgrades it.
+pub(crate) async fn migrate(fleet: &mut Fleet, dir: &str) {
+    fleet.allow_migration();
+    fleet.set_on(1, "node.data_dir", fleet.dir().join(dir).display());
+    fleet.start_node(1);
+    fleet.upgrade().await;
 }
 
 /// Returns a version's unpacked directory and its expected contents.

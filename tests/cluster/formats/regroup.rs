@@ -8,7 +8,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::backup::{add_spread_records, keep_files};
-use super::{NEWEST, SAMPLES, ask, formats, kept, orders, pack, sales, shop, verdicts, version_of};
+use super::{NEWEST, SAMPLES, formats, kept, orders, pack, sales, shop, verdicts, version_of};
 use crate::backup::{exits, report_of, serve};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 use crate::homes::{Till, exchange_of, reopen};
@@ -17,10 +17,13 @@ const SAMPLE: &str = "v8-regrouped";
 
 /// Starts a node on a sample. Returns the sample's known contents.
 async fn start_on(name: &str) -> (Fleet, Value) {
-    let mut fleet = Fleet::prepare(Plan::new(1, 4).set("stock.transit_percent_max", 100));
+    let mut fleet = Fleet::prepare(Plan::new(1, 4).by_item().set("stock.transit_percent_max", 100));
     let (dir, known) = kept(name);
     fs::rename(dir.path().join("data"), fleet.dir().join("old")).expect("moved");
-    serve(&mut fleet, 1, "old").await;
+    fleet.allow_migration();
+    fleet.set_on(1, "node.data_dir", fleet.dir().join("old").display());
+    fleet.start_node(1);
+    fleet.wait_up(1).await;
     (fleet, known)
 }
 
@@ -41,8 +44,8 @@ pub(crate) async fn regroup_each_version(is_upgraded_first: bool) {
         println!("{name}");
         let (mut fleet, mut known) = start_on(name).await;
         let schema = if is_upgraded_first { NEWEST } else { version_of(name) };
-        for next in version_of(name)..schema {
-            ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
+        if is_upgraded_first {
+            fleet.upgrade().await;
         }
         wait_for_own_address(&fleet).await;
         fleet.stop_all().await;
@@ -84,13 +87,12 @@ async fn sample_of_every_release_is_regrouped_and_exchanges_its_sales() {
 
 /// The items of round 0 and 1 are moved. The log has those of round 2, and sales of moved items.
 async fn make() {
-    let plan =
-        Plan::new(1, 2).set("log.segment_bytes", 1 << 20).set("peer.append_bytes_max", 1 << 18);
-    let mut fleet = super::start_sample(plan, 2, 6).await;
+    let plan = Plan::new(1, 2)
+        .by_item()
+        .set("log.segment_bytes", 1 << 20)
+        .set("peer.append_bytes_max", 1 << 18);
+    let mut fleet = super::start_sample(plan, 2).await;
     let (mut reads, mut sold) = (serde_json::Map::new(), Vec::new());
-    for _ in 6..NEWEST {
-        exits(&fleet, "cluster upgrade", 0);
-    }
     for round in 0..3 {
         if round == 2 {
             fleet.stop_all().await;

@@ -20,7 +20,7 @@ const SHARDS: u16 = 2;
 
 /// Writes the records as pages, and again as entries of a log file.
 pub(super) async fn make() {
-    let plan = Plan::new(1, SHARDS).shop().set("checkpoint.interval_ms", 600_000);
+    let plan = Plan::new(1, SHARDS).set("checkpoint.interval_ms", 600_000);
     let fleet = Fleet::start(plan.set("stock.transit_percent_max", 100)).await;
     let limits = json!({"sold_retention_ms": 3_660 * 86_400_000_u64});
     call("", "PUT /admin/v1/limits").json(limits).gets(200, &fleet, 1).await;
@@ -35,7 +35,8 @@ pub(super) async fn make() {
 }
 
 pub(super) async fn is_restored() {
-    let (sample, mut fleet) = (formats().join(SAMPLE), Fleet::prepare(Plan::new(1, SHARDS)));
+    let (sample, mut fleet) =
+        (formats().join(SAMPLE), Fleet::prepare(Plan::new(1, SHARDS).by_item()));
     let reads = fs::read_to_string(sample.with_extension("json")).expect("it is kept");
     std::os::unix::fs::symlink(sample, fleet.dir().join("backup")).expect("a link");
     exits(&fleet, "backup verify backup", 0);

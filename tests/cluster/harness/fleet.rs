@@ -41,7 +41,7 @@ struct Place {
 pub(crate) struct Fleet {
     /// The first field, so that the processes end before `dir` is removed and the turn passes.
     places: Vec<Place>,
-    plan: Plan,
+    pub(crate) plan: Plan,
     dir: tempfile::TempDir,
     _turn: Turn,
 }
@@ -210,9 +210,13 @@ impl Fleet {
         let shards = self.plan.shards.to_string();
         let nodes = urls.join(",");
         let init = ["cluster", "init", "--nodes", &nodes, "--shards", &shards, "--plan", &plan];
-        let init = Vec::from_iter(init.into_iter().chain(self.plan.is_shop.then_some("--shop")));
+        let mut init = command_of(&self.places[0].binary, &init);
+        // The last release founds a shop only on request.
+        if !self.plan.is_shop || self.places[0].binary != binary() {
+            init.env("HOLDFAST_CLUSTER__HOMES", if self.plan.is_shop { "tenant" } else { "item" });
+        }
         // The command also asks the node at this address, which defaults to a fixed local port.
-        finish(command_of(&self.places[0].binary, &init).env("HOLDFAST_URL", self.url(1)))
+        finish(init.env("HOLDFAST_URL", self.url(1)))
     }
 
     /// The command line that runs one node.

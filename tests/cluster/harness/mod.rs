@@ -13,6 +13,7 @@ mod clock;
 mod command;
 mod fleet;
 mod metrics;
+mod migration;
 mod nodes;
 mod plan;
 #[path = "../../../src/cli/local_cluster/process.rs"]

@@ -23,7 +23,7 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn new(nodes: usize, shards: u16) -> Plan {
         let (set, is_calm) = (Vec::new(), nodes == 1);
-        Plan { nodes, shards, spares: 0, set, undisturbed: false, is_shop: false, is_calm }
+        Plan { nodes, shards, spares: 0, set, undisturbed: false, is_shop: true, is_calm }
             // Small files: these nodes live for seconds.
             .set("log.segment_bytes", 4_194_304)
             .set("log.ballast_bytes", 0)
@@ -39,9 +39,14 @@ impl Plan {
         self
     }
 
-    /// Founds the cluster with `--shop`.
+    /// Undoes [`Plan::by_item`].
     pub(crate) fn shop(self) -> Plan {
         Plan { is_shop: true, ..self }
+    }
+
+    /// Founds the cluster with homes by item, so that a tenant's items lie on different shards.
+    pub(crate) fn by_item(self) -> Plan {
+        Plan { is_shop: false, ..self }
     }
 
     /// Sets one more key on every node.

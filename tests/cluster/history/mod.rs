@@ -7,6 +7,8 @@ mod features;
 mod operator;
 mod orders;
 mod paid;
+mod regroup;
+#[cfg(feature = "drills")]
 mod upgrade;
 
 use std::path::PathBuf;
@@ -25,7 +27,7 @@ pub(crate) const PAST_RETENTION: i64 = 93;
 
 /// Returns a `--shop` cluster of one shard, which elects a leader soon after a restart.
 pub(crate) fn plan(nodes: usize) -> Plan {
-    let mut plan = if nodes == 1 { Plan::new(1, 1) } else { Plan::new(3, 3).brisk() };
+    let mut plan = if nodes == 1 { Plan::new(1, 1) } else { Plan::new(3, 3).by_item().brisk() };
     (plan.nodes, plan.shards) = (nodes, 1);
     plan.shop().set("raft.prefer_every_ms", 86_400_000)
 }

@@ -68,9 +68,8 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
 }
 
 #[tokio::test]
-async fn cluster_of_schema_version_7_has_no_history_and_refuses_one() {
-    let fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", 7)).await;
-    is_refused(&fleet, "cluster limits --history 3660d", 1, &["cluster upgrade"]);
+async fn cluster_without_a_history_has_no_volume_to_give_up() {
+    let fleet = Fleet::start(Plan::new(1, 1).by_item()).await;
     is_refused(&fleet, "cluster limits --history 3660", 2, &["with its unit"]);
     assert!(exits(&fleet, "history give-up", 0).stdout.contains("no volume is lost"));
     has(&fleet.read(1, "/admin/v1/cluster").await.body, json!({"history": null}));

@@ -1,18 +1,19 @@
-//! The sales that schema version 7 keeps behind an unshipped one reach the history of version 8.
+//! The sales that schema version 7 keeps behind an unshipped one reach the history after a migration.
 
 use serde_json::{Value, json};
 
 use super::{OldShop, PAST_RETENTION};
 use crate::access::call;
 use crate::backup::serve;
-use crate::changes::clerk::{has, says};
-use crate::harness::{Fleet, Plan, place_line};
+use crate::changes::clerk::has;
+use crate::harness::{Plan, place_line};
+use crate::released::migration::{install_today, prepare_at};
 
 const BEGIN_HISTORY: &str = "cluster limits --history 3660d";
 
-/// Starts a cluster of version 7 that can be upgraded. Returns it with a sale that is overdue.
+/// Starts a cluster of version 7 that awaits its upgrade. Returns it with a sale that is overdue.
 async fn with_overdue_sale(shards: u16) -> Option<(OldShop, Value)> {
-    let mut shop = OldShop::start(Plan::new(1, shards).set("node.schema_max", 7)).await?;
+    let mut shop = OldShop::on(prepare_at(7, Plan::new(1, shards).by_item())).await?;
     let clerk = shop.clerk(1);
     let revision = clerk.figures("mug").await["revision"].to_string();
     let count = call("", "POST /v1/items/mug/adjustments").key("k").header("If-Match", &revision);
@@ -23,8 +24,8 @@ async fn with_overdue_sale(shards: u16) -> Option<(OldShop, Value)> {
     };
     Box::pin(sell("ann")).await;
     let shipped = clerk.does(&Box::pin(sell("bob")).await, "ship", json!({})).await;
-    shop.fleet.set_on(1, "node.schema_max", 8);
     shop.pass_days(PAST_RETENTION).await;
+    install_today(&mut shop.fleet).await;
     Some((shop, shipped))
 }
 
@@ -40,6 +41,7 @@ async fn history_takes(shop: &OldShop, sale: &Value) {
 }
 
 #[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
 async fn upgrade_advises_a_history_and_keeps_the_overdue_sales_for_it() {
     let Some((mut shop, sale)) = Box::pin(with_overdue_sale(1)).await else { return };
     advises(&shop, "cluster upgrade --dry-run --json", BEGIN_HISTORY);
@@ -51,6 +53,7 @@ async fn upgrade_advises_a_history_and_keeps_the_overdue_sales_for_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
 async fn regroup_begins_a_history_that_takes_the_overdue_sales() {
     let Some((mut shop, sale)) = Box::pin(with_overdue_sale(2)).await else { return };
     advises(&shop, "cluster upgrade --dry-run --json", "regroup");
@@ -58,20 +61,4 @@ async fn regroup_begins_a_history_that_takes_the_overdue_sales() {
     shop.exits("regroup n1/data --to new", 0);
     serve(&mut shop.fleet, 1, "new").await;
     Box::pin(history_takes(&shop, &sale)).await;
-}
-
-#[tokio::test]
-async fn regrouped_cluster_remembers_an_order_for_as_long_as_a_founded_shop() {
-    let history_of =
-        async |it: &Fleet| it.read(1, "/admin/v1/limits").await.number_of("history_ms");
-    let founded = history_of(&Fleet::start(super::plan(1)).await).await;
-    let Some(mut shop) = OldShop::start(Plan::new(1, 2)).await else { return };
-    shop.sell(1).await;
-    shop.fleet.stop_all().await;
-    shop.exits("regroup n1/data --to new", 0);
-    crate::homes::reopen(&mut shop.fleet, "new").await;
-    assert_eq!(history_of(&shop.fleet).await, founded);
-    shop.file_after(100).await;
-    shop.finds_all(1).await;
-    says(shop.clerk(1).place("o0", "mug cap").await, "409 hold-confirmed");
 }

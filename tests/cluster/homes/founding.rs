@@ -22,27 +22,19 @@ fn offer(homes: Option<&str>) -> Value {
 }
 
 /// Checks that node 2, which reads up to version 7, enters no shop that node 1 founds.
-async fn older_node_takes_no_part(fleet: &mut Fleet) {
-    for node in [1, 2] {
-        fleet.start_node(node);
-        fleet.wait_up(node).await;
-    }
-    let init = format!("cluster init --shop --nodes {},{}", fleet.url(1), fleet.url(2));
-    is_refused(fleet, &init, 2, &[&fleet.url(2), "nothing was changed"]);
+#[tokio::test]
+async fn founding_that_ends_before_its_upgrade_sells_nothing_and_outlasts_a_restart() {
+    let mut fleet = Fleet::start_empty(Plan::new(1, 4).by_item()).await;
     let adopt = |homes| call("", "POST /admin/v1/adopt").json(offer(homes));
-    assert_eq!(adopt(Some("tenant")).to(fleet, 2).await.status / 100, 4);
-    assert!(fleet.ids().all(|node| !fleet.data_dir(node).join("identity").exists()));
-    fleet.kill(2);
-
-    adopt(Some("buyer")).gets(422, fleet, 1).await;
-    let adopted = adopt(Some("tenant")).gets(200, fleet, 1).await.body;
+    adopt(Some("buyer")).gets(422, &fleet, 1).await;
+    let adopted = adopt(Some("tenant")).gets(200, &fleet, 1).await.body;
     for (homes, status) in [(None, 409), (Some("item"), 409), (Some("tenant"), 200)] {
-        adopt(homes).gets(status, fleet, 1).await;
+        adopt(homes).gets(status, &fleet, 1).await;
     }
     // This founding ends before its first upgrade.
     let own = json!({"node": 1, "log_uuid": adopted["log_uuid"], "region": "default",
         "peer_addr": fleet.peer(1).to_string(), "http_addr": fleet.http(1).to_string()});
-    call("", "POST /admin/v1/begin").json(json!({"members": [own]})).gets(200, fleet, 1).await;
+    call("", "POST /admin/v1/begin").json(json!({"members": [own]})).gets(200, &fleet, 1).await;
     wait_for("only the upgrade is missing", SOON, async || {
         let ready = fleet.caller(1).get("/readyz").await.expect("an answer").text;
         if ready.contains("has not seen the end") { Ok(()) } else { Err(ready) }
@@ -52,51 +44,41 @@ async fn older_node_takes_no_part(fleet: &mut Fleet) {
     let early = order("k", basket("r", &["mug"])).on(&mut fleet.caller(1)).await;
     assert!(early.is_not_taken() && early.text.contains("has not seen the end"), "{early:?}");
     assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"], 1);
-    let token = fleet.begin("POST", "/admin/v1/nodes").await.1.expect("a token");
-    fleet.start_node_with(2, &["--join".to_owned(), fleet.url(1), "--token".to_owned(), token]);
-    assert!(!fleet.wait_exit(2, SOON).await.success());
-    assert!(fleet.stderr_of(2).contains("is 8, and this node reads 1 to 7"));
-}
+    assert!(exits(&fleet, "status", 3).stdout.contains("holdfast cluster upgrade"));
 
-#[tokio::test]
-async fn node_below_version_8_neither_founds_nor_joins_nor_opens_a_shop() {
-    let mut fleet = Fleet::prepare(Plan::new(2, 4).calm());
-    fleet.set_on(2, "node.schema_max", 7);
-    Box::pin(older_node_takes_no_part(&mut fleet)).await;
     fleet.kill(1);
-    fleet.set_on(1, "node.schema_max", 7);
-    let (status, output) = fleet.start_refused(1).await;
-    assert!(!status.success() && output.contains("reads 1 to 7"), "{output}");
+    fleet.start_node(1);
+    fleet.upgrade().await;
+    fleet.put_units("mug", 1).await;
 }
 
 #[tokio::test]
-async fn founding_by_an_old_plan_has_no_shop_and_says_what_it_lacks() {
-    let fleet = Fleet::start_empty(Plan::new(1, 4)).await;
-    let plan =
-        json!({"cluster_id": "ab".repeat(16), "nodes": [fleet.url(1)], "settings": settings()});
-    fs::write(fleet.dir().join("plan"), plan.to_string()).expect("written");
-    let init = format!("cluster init --plan plan --timeout-ms 30000 --nodes {}", fleet.url(1));
-    is_refused(&fleet, &format!("{init} --shop"), 2, &["an earlier run", "without --shop"]);
+async fn copy_of_an_old_configuration_founds_homes_by_item_only_on_request() {
+    let fleet = Fleet::start_empty(Plan::new(1, 4).by_item()).await;
+    fs::write(fleet.dir().join("old.toml"), "[cluster]\nhomes = \"item\"\n").expect("written");
+    let init =
+        format!("cluster init --config old.toml --timeout-ms 30000 --nodes {}", fleet.url(1));
+    is_refused(&fleet, &init, 2, &["Remove that line", "--homes item", "nothing was changed"]);
+    assert!(!fleet.data_dir(1).join("identity").exists());
     let losses =
         ["orders to ship", "edits, changes", "late confirm", "item receive", "history", "regroup"];
-    is_refused(&fleet, &init, 0, &losses);
-    is_refused(&fleet, &format!("{init} --shop"), 2, &["without --shop", "holdfast regroup"]);
+    is_refused(&fleet, &format!("{init} --homes item"), 0, &losses);
+    is_refused(&fleet, &format!("{init} --shop"), 2, &["homes by item", "holdfast regroup"]);
     assert_eq!(report_of(&fleet, &init, 0)["homes"], "item");
     let status = exits(&fleet, "status", 0).stdout;
-    assert!(!status.contains("homes by tenant"), "{status}");
     let status = Vec::from_iter(status.split_whitespace()).join(" ");
-    for words in losses.into_iter().chain(["founded without --shop", "nothing to act on"]) {
+    for words in losses.into_iter().chain(["has homes by item", "nothing to act on"]) {
         assert!(status.contains(words), "{words}: {status}");
     }
 }
 
 #[tokio::test]
 async fn shop_shows_its_rule_and_keeps_it_in_every_copy() {
-    let mut fleet = Fleet::start_empty(Plan::new(1, 4)).await;
+    let mut fleet = Fleet::start_empty(Plan::new(1, 4).by_item()).await;
     let init = format!("cluster init --timeout-ms 30000 --nodes {}", fleet.url(1));
-    assert!(!exits(&fleet, &format!("{init} --shop"), 0).stderr.contains("without --shop"));
-    assert!(!exits(&fleet, "status", 0).stdout.contains("without --shop"));
-    let again = report_of(&fleet, &init, 0);
+    assert!(!exits(&fleet, &init, 0).stderr.contains("homes by item"));
+    assert!(!exits(&fleet, "status", 0).stdout.contains("homes by item"));
+    let again = report_of(&fleet, &format!("{init} --shop"), 0);
     assert_eq!(json!([again["homes"], again["shards"]]), json!(["tenant", 4]));
     Box::pin(limits_count_for_all_shards(Till::of(&fleet, &tenant_on(1)))).await;
     checkpoint(&fleet, 4).await;

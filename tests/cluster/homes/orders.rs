@@ -11,7 +11,7 @@ const DAY_MS: u64 = 86_400_000;
 
 #[tokio::test]
 async fn two_tenants_have_every_ability_through_a_new_node_and_under_a_new_leader() {
-    let plan = Plan::new(2, 4).shop().calm().spares(1).set("stock.transit_percent_max", 100);
+    let plan = Plan::new(2, 4).calm().spares(1).set("stock.transit_percent_max", 100);
     let mut fleet = Fleet::start(plan.set("raft.prefer_every_ms", DAY_MS)).await;
     let away = tenant_on(3);
     let homes = [("default", 0), (away.as_str(), 3)];

@@ -17,7 +17,7 @@ async fn status_of(till: Till<'_>, query: &str) -> u16 {
 
 #[tokio::test]
 async fn tenant_sells_and_reads_without_the_shards_that_have_none_of_its_buckets() {
-    let (fleet, sluices) = Sluices::start(Plan::new(2, 4).shop().calm()).await;
+    let (fleet, sluices) = Sluices::start(Plan::new(2, 4).calm()).await;
     let mut names = (0..).map(|n| format!("north-{n}"));
     let (plain, spread) = (tenant_on(HOME), names.find(|it| home_of(it) == HOME));
     let spread = spread.expect("some name");
@@ -40,7 +40,7 @@ async fn tenant_sells_and_reads_without_the_shards_that_have_none_of_its_buckets
 /// A node that learnt the rule from its log would first ask the shard of the item's hash.
 #[tokio::test]
 async fn joining_node_without_a_log_never_misses_an_item() {
-    let (mut fleet, sluices) = Sluices::start(Plan::new(2, 4).shop().calm().spares(1)).await;
+    let (mut fleet, sluices) = Sluices::start(Plan::new(2, 4).calm().spares(1)).await;
     let tenant = &tenant_on(HOME);
     for item in ITEMS {
         Till::of(&fleet, tenant).define(item, json!({"total": 9})).await;

@@ -15,7 +15,7 @@ const ALL: &str = "regroup n1/data n2/data n3/data";
 
 #[tokio::test]
 async fn refusals_leave_the_old_cluster_and_a_regroup_keeps_its_open_orders() {
-    let mut fleet = Fleet::start(Plan::new(3, 3).brisk()).await;
+    let mut fleet = Fleet::start(Plan::new(3, 3).by_item().brisk()).await;
     let (tenant, mut moved) = (&tenant_on(2), 0);
     let till = Till::of(&fleet, tenant);
     for item in ITEMS {
@@ -62,7 +62,7 @@ async fn refusals_leave_the_old_cluster_and_a_regroup_keeps_its_open_orders() {
 /// A moved item keeps the number that its old shard gave it, and must be found by that.
 #[tokio::test]
 async fn moved_items_list_their_adjustments() {
-    let mut fleet = Fleet::start(Plan::new(1, 4)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 4).by_item()).await;
     let tenant = &tenant_on(2);
     let (mut lists, mut moved) = (Vec::new(), 0);
     let till = Till::of(&fleet, tenant);
@@ -110,7 +110,7 @@ async fn refusals_change_nothing(fleet: &mut Fleet) {
 async fn webhook_with_an_unsent_sale_stops_a_regroup_until_it_has_delivered() {
     let receiver = Receiver::start().await;
     let mut fleet =
-        Fleet::start(Plan::new(1, 4).set("events.webhook_origins", &receiver.url)).await;
+        Fleet::start(Plan::new(1, 4).by_item().set("events.webhook_origins", &receiver.url)).await;
     fleet.put_units("cap", 9).await;
     exits(&fleet, &format!("webhook set mailer {} --type hold.confirmed", receiver.url), 0);
     sell(&fleet, "cap", json!({"quantity": 1})).await;

@@ -49,6 +49,7 @@ pub(crate) async fn run_probes(loss: Loss) {
 
 async fn start(loss: Loss, receiver: &Receiver) -> (Fleet, Option<Sluices>) {
     let plan = Plan::new(3, SHARDS)
+        .by_item()
         .calm()
         // A handover needs an answer within two heartbeats, also on a busy machine.
         .set("raft.heartbeat_ms", 400)

@@ -22,7 +22,7 @@ pub(crate) fn prepare_pair(prepare: impl Fn() -> Fleet) -> [Fleet; 2] {
 
 /// Starts `eu` and `us` with these quotas of `ticket`. `regions.toml` is in the directory of `eu`.
 async fn pair(quotas: [u64; 2]) -> [Fleet; 2] {
-    let mut fleets = prepare_pair(|| Fleet::prepare(Plan::new(1, 2).calm()));
+    let mut fleets = prepare_pair(|| Fleet::prepare(Plan::new(1, 2).by_item().calm()));
     for (fleet, quota) in fleets.iter_mut().zip(quotas) {
         fleet.unite().await;
         fleet.put_units("ticket", quota).await;

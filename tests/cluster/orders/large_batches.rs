@@ -15,7 +15,7 @@ async fn shop(items: usize) -> (Fleet, Vec<String>) {
         "peer.chunk_bytes_max",
         "http.body_bytes_max",
     ];
-    let plan = Plan::new(2, 1).shop().calm().set("peer.frame_bytes_max", FRAME_BYTES);
+    let plan = Plan::new(2, 1).calm().set("peer.frame_bytes_max", FRAME_BYTES);
     let fleet =
         Fleet::start(limits.iter().fold(plan, |it, key| it.set(key, FRAME_BYTES - 1))).await;
     let items = Vec::from_iter((0..items).map(|number| format!("{number:0128}")));

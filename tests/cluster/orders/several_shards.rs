@@ -13,7 +13,7 @@ use crate::sales::{change, post, sell};
 
 #[tokio::test]
 async fn orders_meet_spread_items_draws_and_tenants_and_refuse_what_needs_one_shard() {
-    let mut fleet = prepare(Plan::new(3, 4).calm().set("stock.transit_percent_max", 100));
+    let mut fleet = prepare(Plan::new(3, 4).by_item().calm().set("stock.transit_percent_max", 100));
     fleet.unite().await;
     // One of these items shares the book's shard.
     let mut items = [const { String::new() }; 4];

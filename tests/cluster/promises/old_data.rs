@@ -2,13 +2,17 @@
 //! `formats/` describes and makes the samples.
 
 use std::fs;
+use std::path::Path;
 
+use holdfast_ledger::SchemaVersion;
 use serde_json::{Value, json};
 
+use crate::access::call;
 use crate::formats::{
-    NEWEST, SAMPLES, ask, contents, kept, make, orders, rights, sales, shop, verdicts, version_of,
+    NEWEST, SAMPLES, ask, contents, kept, make, orders, pack, rights, sales, shop, verdicts,
+    version_of,
 };
-use crate::harness::{Fleet, Plan, SOON, holdfast, place_path};
+use crate::harness::{Fleet, Plan, SOON, holdfast, place_line, place_path, wait_for};
 
 #[tokio::test]
 async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_build() {
@@ -34,17 +38,12 @@ async fn goes_on(name: &str, schema: u16) {
     // A node of this build starts from the directory.
     let mut fleet = Fleet::prepare(Plan::new(1, 1));
     fleet.set_on(1, "node.data_dir", data.display());
-    if schema > 1 {
-        fleet.set_on(1, "node.schema_max", schema - 1);
-        let (status, output) = fleet.start_refused(1).await;
-        assert!(!status.success(), "{output}");
-        assert!(output.contains(&format!("schema version is {schema}")), "{output}");
-        fleet.set_on(1, "node.schema_max", NEWEST);
+    if schema < SchemaVersion::OLDEST_SERVED.0 {
+        Box::pin(awaits_its_migration(&mut fleet, &data, schema)).await;
+    } else {
+        fleet.start_node(1);
     }
-    fleet.start_node(1);
-    fleet.wait_ready().await;
-    let view = fleet.read(1, "/admin/v1/cluster").await;
-    assert_eq!(view.body["schema"]["active"], json!(schema), "{name}");
+    fleet.upgrade().await;
     for id in sold.as_array().expect("a list") {
         let hold = fleet.read_hold(1, id.as_str().expect("an id")).await;
         assert_eq!(hold.body["state"], "sold", "{hold:?}");
@@ -72,15 +71,39 @@ async fn goes_on(name: &str, schema: u16) {
     assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
     let placed = ask(&fleet, &place_path("ticket"), "new", &json!({"quantity": 1})).await;
     assert_eq!(placed["state"], "held");
-    keeps_its_data_through_upgrades(fleet, name, &sold).await;
+    restarts_without_the_flag(fleet, name, &sold).await;
 }
 
-async fn keeps_its_data_through_upgrades(mut fleet: Fleet, name: &str, sold: &Value) {
-    for next in version_of(name)..NEWEST {
-        ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
+/// The node refuses the data untouched. With the flag it starts, and sells nothing yet.
+async fn awaits_its_migration(fleet: &mut Fleet, data: &Path, schema: u16) {
+    let before = pack(data);
+    let (status, output) = fleet.start_refused(1).await;
+    assert!(!status.success(), "{output}");
+    for words in [&format!("has schema version {schema},"), "0.1.1", "--migrate"] {
+        assert!(output.contains(words), "{output}");
     }
+    assert!(pack(data) == before, "the refusal has changed the directory");
+
+    fleet.allow_migration();
+    fleet.start_node(1);
+    fleet.wait_up(1).await;
+    wait_for("the node has replayed its log", SOON, async || {
+        let ready = fleet.caller(1).get("/readyz").await.expect("an answer").text;
+        if ready.contains("holdfast cluster upgrade") { Ok(()) } else { Err(ready) }
+    })
+    .await;
+    let place = call("", &place_line("ticket")).key("early").json(json!({"quantity": 1}));
+    for early in [place, call("", "GET /v1/items/ticket")] {
+        let answer = early.on(&mut fleet.caller(1)).await;
+        assert!(answer.status == 503 && answer.text.contains("cluster upgrade"), "{answer:?}");
+    }
+    assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"], json!(schema));
+}
+
+async fn restarts_without_the_flag(mut fleet: Fleet, name: &str, sold: &Value) {
     fleet.terminate(1);
     fleet.wait_exit(1, SOON).await;
+    fleet.set_on(1, "node.migrate", "off");
     fleet.start_node(1);
     fleet.wait_ready().await;
     let view = fleet.read(1, "/admin/v1/cluster").await;

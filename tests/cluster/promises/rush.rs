@@ -146,7 +146,7 @@ async fn expect_batch_to_be_divided(fleet: &Fleet) {
 
 #[tokio::test]
 async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
-    let mut fleet = Fleet::prepare(Plan::new(1, 1).shop().calm().set("http.threads", 1));
+    let mut fleet = Fleet::prepare(Plan::new(1, 1).calm().set("http.threads", 1));
     let probes = fleet.open_probe_port(1);
     fleet.unite().await;
     for at in 0..LINES {

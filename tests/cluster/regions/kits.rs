@@ -98,8 +98,10 @@ pub(super) async fn limit_of_a_part_counts_in_each_region_also_after_its_collaps
 }
 
 #[tokio::test]
-async fn orders_from_before_the_upgrade_keep_their_parts() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).shop().set("node.schema_max", 10)).await;
+#[cfg(feature = "drills")]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn orders_from_before_a_migration_keep_their_parts() {
+    let mut fleet = crate::released::migration::start_at(10, Plan::new(1, 2)).await;
     let shop = Clerk::of(&fleet, "default");
     define_kit(shop, 6).await;
     let held = says(shop.order("held", ann_orders("kit@us")).await, "201");
@@ -109,12 +111,8 @@ async fn orders_from_before_the_upgrade_keep_their_parts() {
     let expired = says(shop.order("expired", brief).await, "201");
     shop.audit_shows("cam", "/held", 1).await;
 
-    fleet.kill(1);
-    fleet.set_on(1, "node.schema_max", 11);
-    fleet.start_node(1);
-    fleet.wait_ready().await;
+    crate::released::migration::migrate(&mut fleet).await;
     let shop = Clerk::of(&fleet, "default");
-    shop.grant("POST /admin/v1/cluster/upgrade", json!({})).await;
     assert_eq!(regions_of_cameras(&shop.sell_in("new", "kit@us").await), json!(["us"]));
     let retried = says(shop.order("held", ann_orders("kit@us")).await, "20");
     assert_eq!(each(&retried["lines"], "id"), each(&held["lines"], "id"));
@@ -128,7 +126,7 @@ async fn orders_from_before_the_upgrade_keep_their_parts() {
 
 #[tokio::test]
 async fn part_on_another_shard_than_its_order_takes_the_region() {
-    let fleet = Fleet::start(Plan::new(1, 4)).await;
+    let fleet = Fleet::start(Plan::new(1, 4).by_item()).await;
     let shop = Clerk::of(&fleet, "default");
     define_kit(shop, 2).await;
     let mut homes = std::collections::BTreeSet::new();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{ann_orders, lines_in, markets};
 use crate::backup::{command_in, exits, report_of, serve};
-use crate::changes::clerk::{Clerk, has, lines_of, says, units};
+use crate::changes::clerk::{Clerk, lines_of, says, units};
 use crate::harness::{Fleet, Plan, SOON, finish, wait_for};
 use crate::history::{self, OldShop};
 use crate::homes::reopen;
@@ -24,21 +24,17 @@ async fn entries(fleet: &Fleet) -> u64 {
 }
 
 #[tokio::test]
-async fn orders_that_were_placed_in_steps_are_edited_and_changed_after_the_upgrade() {
-    let mut fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", 9)).await;
+#[cfg(feature = "drills")]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn orders_that_were_placed_in_steps_are_edited_and_changed_after_a_migration() {
+    let mut fleet = crate::released::migration::start_at(9, Plan::new(1, 1).by_item()).await;
     let shop = Clerk::of(&fleet, "default");
     shop.define("cam", markets([(90, 3), (10, 0)])).await;
     let paid = shop.sell_in("paid", "cam@us").await;
     let held = says(shop.order("held", ann_orders("cam@us")).await, "201");
     shop.fails(&paid, "change", json!({"lines": lines_in("cam@us")}), "422").await;
-    let option = shop.send("PUT /v1/items/cam", "-", json!({"local_regions": true})).await;
-    has(&says(option, "409 cluster-refused"), json!({"reason": "schema-version"}));
 
-    fleet.stop_all().await;
-    fleet.set_on(1, "node.schema_max", 10);
-    fleet.start_node(1);
-    fleet.wait_ready().await;
-    exits(&fleet, "cluster upgrade", 0);
+    crate::released::migration::migrate(&mut fleet).await;
     let shop = Clerk::of(&fleet, "default");
     let swap = with(adding("cam@us=12"), json!({"returns": units("cam")}));
     assert_eq!(lines_of(&shop.does(&paid, "change", swap).await), "cam 0/0, cam 12/12");
@@ -59,7 +55,7 @@ async fn orders_that_were_placed_in_steps_are_edited_and_changed_after_the_upgra
 
 #[tokio::test]
 async fn regroup_keeps_the_regions_with_their_item() {
-    let mut fleet = Fleet::start(Plan::new(1, 3)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 3).by_item()).await;
     let items = ["cam", "cap", "mug", "pen"];
     for item in items {
         Clerk::of(&fleet, "default").define_local(item, PLANS, json!({})).await;
@@ -78,7 +74,7 @@ async fn regroup_keeps_the_regions_with_their_item() {
 
 #[tokio::test]
 async fn lost_order_and_its_change_come_back_once_in_their_region() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).shop()).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
     let shop = Clerk::of(&fleet, "default");
     shop.define_local("cam", PLANS, json!({})).await;
     shop.sell_in("kept", "cam@us").await;

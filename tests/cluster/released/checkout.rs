@@ -79,7 +79,7 @@ async fn exchange(fleet: &Fleet, orders: &[PaidOrder]) {
 }
 
 pub(super) async fn repeat_paid_orders() {
-    let mut fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item().calm()).await;
     fleet.put_item("gig", &json!({"total": 0, "limit_per_buyer": 3, "waiting": {}})).await;
     let rows = ["A", "B"].map(|row| json!({"row": row, "numbers": [1, 9]}));
     hall(&fleet, "hall", json!({"rows": rows})).await;

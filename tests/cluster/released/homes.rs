@@ -14,7 +14,7 @@ use crate::shipments::hand_over;
 
 /// The released member keeps the shop at a schema version that it reads.
 pub(super) async fn share_a_shop() {
-    let mut fleet = Fleet::prepare(Plan::new(2, 4).shop().calm());
+    let mut fleet = Fleet::prepare(Plan::new(2, 4).calm());
     fleet.binary_on(2, Build::Released.binary());
     fleet.unite().await;
     fleet.put_units("cap", 9).await;
@@ -32,7 +32,7 @@ pub(super) async fn share_a_shop() {
 }
 
 pub(super) async fn regroup_and_race() {
-    let mut fleet = Fleet::prepare(Plan::new(3, 4).calm());
+    let mut fleet = Fleet::prepare(Plan::new(3, 4).by_item().calm());
     fleet.ids().for_each(|node| fleet.binary_on(node, Build::Released.binary()));
     fleet.unite().await;
     let (till, items) = (Till::of(&fleet, "default"), ["cap", "small", "large"]);

@@ -5,6 +5,7 @@
 
 mod checkout;
 mod homes;
+pub(crate) mod migration;
 mod orders;
 mod rolling;
 

@@ -47,7 +47,7 @@ async fn only_changes_of_sold_units_make_rows() {
 
 #[tokio::test]
 async fn each_line_of_a_cart_has_its_rows_and_seats_are_named_where_they_are_known() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let mut books = Accountant::new(&fleet, "books");
     fleet.put_units("hall", 0).await;
     let section = json!({"rows": [{"row": "A", "numbers": [1, 9]}]});
@@ -112,7 +112,7 @@ async fn text_stays_text_with_every_delimiter() {
 
 #[tokio::test]
 async fn file_ends_at_its_row_limit_even_inside_a_batch() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let mut books = Accountant::new(&fleet, "books");
     fleet.put_item("ticket", &json!({"total": 1_000, "buckets": 2})).await;
     sell_many(&fleet, "ticket", 20).await;
@@ -152,7 +152,7 @@ async fn read_token_exports_its_own_tenant_into_its_own_directory() {
 
 #[tokio::test]
 async fn shipment_makes_no_row_and_exchanges_and_bundles_name_their_links() {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     let mut books = Accountant::new(&fleet, "books");
     Box::pin(crate::formats::shop::add_records(&fleet, 0)).await;
     books.export("", 0);

@@ -56,7 +56,7 @@ async fn items_with_homes_by_name_are_spread_and_collapsed_alike() {
 }
 
 pub(crate) fn plan() -> Plan {
-    let plan = Plan::new(3, 2).calm().set("stock.transit_percent_max", 100);
+    let plan = Plan::new(3, 2).by_item().calm().set("stock.transit_percent_max", 100);
     plan.set("raft.prefer_every_ms", 86_400_000).set("stock.wait_ms_max", 5_000)
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn seed() -> u64 {
 }
 
 pub(crate) fn plan() -> Plan {
-    Plan::new(3, SHARDS).brisk()
+    Plan::new(3, SHARDS).by_item().brisk()
 }
 
 /// The state that the customers and the operator share.

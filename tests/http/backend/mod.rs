@@ -75,7 +75,7 @@ impl Shop {
     /// Opens with a schema version in which the regions of the only shard act like distant ones.
     pub fn with_distant_regions() -> Shop {
         let shop = Shop::new();
-        shop.backend.set_status(|status| status.schema.active = SchemaVersion(10));
+        shop.backend.write_as(SchemaVersion(10));
         shop
     }
 

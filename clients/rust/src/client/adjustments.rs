@@ -175,11 +175,7 @@ impl Client {
             && !settles(problem)
         {
             let repeat = made_final(&request)?;
-            match Box::pin(self.retry(&repeat, deadline)).await.result {
-                // An older cluster stores no refusal, so the outcome stays unknown.
-                Err(CallError::Refused(problem)) if problem.lacks("final") => {}
-                result => outcome.result = result,
-            }
+            outcome.result = Box::pin(self.retry(&repeat, deadline)).await.result;
         }
         match judge(request, outcome, settles) {
             Err(CallError::Unavailable(last)) if is_in_doubt => {

@@ -121,7 +121,7 @@ pub struct AdjustedItem {
 }
 
 impl Client {
-    /// Changes several totals, all or none, once for each `key`. Needs a `--shop` cluster.
+    /// Changes several totals, all or none, once for each `key`.
     ///
     /// # Errors
     ///

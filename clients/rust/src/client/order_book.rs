@@ -48,7 +48,6 @@ impl Client {
     }
 
     /// Lists the paid orders with a line whose [`Reservation::to_ship`] is above 0, oldest first.
-    /// Needs a `--shop` cluster.
     pub fn orders_to_ship(&self) -> Listing<Reservation> {
         let path = format!("/v1/orders?limit={PAGE_ORDERS_MAX}&unshipped=true");
         self.listing_at(path, "orders", serde_json::from_value)

@@ -129,22 +129,16 @@ impl Problem {
         self.members.get("reason").and_then(Value::as_str)
     }
 
-    /// Returns whether the node is loading its data. An older node says so only in `detail`.
+    /// Returns whether the node is loading its data.
     #[doc(hidden)]
     pub fn is_loading(&self) -> bool {
-        self.reason_code() == Some(REASON_LOADING) || self.detail.contains("is loading its data")
+        self.reason_code() == Some(REASON_LOADING)
     }
 
     /// Returns whether the node does not know the token, rather than knows it to be invalid.
     #[doc(hidden)]
     pub fn is_unknown_token(&self) -> bool {
         self.slug == "unauthenticated" && self.reason_code() == Some("unknown")
-    }
-
-    /// Returns whether the node, or the cluster's schema, is too old for a valid member.
-    pub(super) fn lacks(&self, member: &str) -> bool {
-        let mut errors = self.members.get("errors").and_then(Value::as_array).into_iter().flatten();
-        self.reason_code() == Some("schema-version") || errors.any(|it| it["field"] == member)
     }
 
     /// Returns whether the problem judges the request itself, unlike that of an outage, a pause, a

@@ -103,7 +103,7 @@ impl Purchase {
     }
 
     /// Edits an unsold hold or order, which stands after a refusal. Its units count as free for
-    /// this purchase alone. The edit needs a new key, and for an order a `--shop` cluster.
+    /// this purchase alone. The edit needs a new key.
     #[must_use]
     pub fn replacing(self, id: impl Into<String>) -> Purchase {
         Purchase { replaces: Some(id.into()), ..self }
@@ -173,8 +173,7 @@ impl PurchaseLine {
         PurchaseLine { item: Some(item.into()), selection, ..PurchaseLine::default() }
     }
 
-    /// Asks the first of up to eight counted items that has the whole quantity. Needs a cluster
-    /// founded with `--shop`.
+    /// Asks the first of up to eight counted items that has the whole quantity.
     pub fn first_of(
         items: impl IntoIterator<Item = impl Into<String>>,
         quantity: u64,

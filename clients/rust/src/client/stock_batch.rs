@@ -147,7 +147,7 @@ impl Client {
         }
         let request = adjustment(&change.item, &change.body, &change.key, change.revision)?;
         let error = match &batch.result {
-            // An older node lacks the route, and a body limit may let single calls pass.
+            // A body limit may let single calls pass.
             Err(CallError::Refused(_)) => {
                 return self.send_adjustment(request, unanswered, self.deadline()).await;
             }

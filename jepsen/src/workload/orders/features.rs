@@ -55,10 +55,10 @@ impl OrderSupport {
         use OrderFeature as F;
         match feature {
             F::Edit | F::Exchange | F::Locations | F::LateConfirm | F::Move => {
-                (self.shards > 1 && !self.is_shop).then_some("--shop or one shard")
+                (self.shards > 1 && !self.is_shop).then_some("a shop or one shard")
             }
             F::SpreadLine => {
-                (self.shards == 1 || !self.is_shop).then_some("--shop and several shards")
+                (self.shards == 1 || !self.is_shop).then_some("a shop and several shards")
             }
             F::Renewal | F::Final | F::RecordedRefund => {
                 (self.schema < VERDICTS_VERSION).then_some("schema version 8 on every node")

@@ -1,5 +1,5 @@
 //! Orders: a *shop* sells three scarce items, of which two are the warehouses of one product.
-//! With `--shop`, it also sells a ticket that has a bucket on every shard. In every second shop
+//! In a shop, it also sells a ticket that has a bucket on every shard. In every second shop
 //! the ticket is *local* instead: it has two regions, both on the shop's own shard.
 //!
 //! A shop has two buyers, so that two lists find its orders. The checkers rely on what this

@@ -29,7 +29,7 @@ use crate::request::repeatable;
 
 /// The longest number of a note, in bytes: that of an order's.
 const NUMBER_BYTES_MAX: usize = 128;
-/// The advice for a cluster without --shop.
+/// The advice for a cluster with homes by item.
 const INSTEAD: &str = "add each row with `holdfast item adjust --delta`, and a --key for the note";
 /// An item's adjustments do not show whether they were protected, so that is not compared.
 const REPEAT_RAISES_NO_FLOOR: &str = "units that are already received raise no floor now. If they \

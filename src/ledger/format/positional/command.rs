@@ -170,7 +170,7 @@ variants! {
 impl<P> CommandOf<P> {
     /// Returns the first schema version that has this command. Propose the command only when the
     /// cluster writes that version: an older build cannot apply it.
-    pub(crate) fn since(&self) -> SchemaVersion {
+    pub fn since(&self) -> SchemaVersion {
         match self {
             CommandOf::Define(define) | CommandOf::DefineSpread(DefineSpread { define, .. }) => {
                 define.definition.since()

@@ -140,7 +140,7 @@ impl From<TenantLimits> for LimitsBody {
 pub(crate) struct TenantBody {
     pub tenant: String,
     pub limits: LimitsBody,
-    /// With `--shop`, the holds that one shard remembers: `limits.holds` times the shards.
+    /// In a shop, the holds that one shard remembers: `limits.holds` times the shards.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     holds_max: Option<u64>,

@@ -40,7 +40,7 @@ pub(crate) struct ClusterBody {
     pub nodes: Vec<api::Node>,
     /// The node's shards.
     pub shards: Vec<api::Shard>,
-    /// `tenant` if all items of a tenant share a shard, as with `--shop`; otherwise `item`.
+    /// `tenant` if all items of a tenant share a shard, as in a shop; otherwise `item`.
     #[schema(value_type = String, pattern = "^(item|tenant)$", required = false)]
     pub homes: HomeRule,
     /// How many more nodes may fail before some shard has no quorum, as far as this node sees.
@@ -111,7 +111,7 @@ pub(crate) struct ClusterBody {
 /// The cluster as each member sees it. Only a node itself knows its disk and its version.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ClusterViews {
-    /// This node's view, then those that arrived in time. The others need schema version 6.
+    /// This node's view, then those that arrived in time.
     #[schema(value_type = Vec<ClusterBody>)]
     pub views: Vec<serde_json::Value>,
 }

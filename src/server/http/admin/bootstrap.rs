@@ -165,7 +165,6 @@ fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {
     let region = fields.required().text("region", TEXT_BYTES_MAX);
     let peer_addr = fields.required().address("peer_addr", TEXT_BYTES_MAX);
     let http_addr = fields.required().address("http_addr", TEXT_BYTES_MAX);
-    // Builds that know only the first schema version omit this field.
     let newest = fields.integer("schema_newest", 1, u16::MAX).map(SchemaVersion);
     Some(JoinClaim {
         token: token?.into_owned(),

@@ -8,7 +8,7 @@ use holdfast_ledger::cluster::capacity::{
     ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity,
 };
 use holdfast_ledger::shop::history::HISTORY_MS_MAX;
-use holdfast_ledger::{Command, ItemName, LimitChange, SchemaVersion, SetLimits, ShardId};
+use holdfast_ledger::{Command, ItemName, LimitChange, SetLimits, ShardId};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -85,7 +85,7 @@ pub(crate) struct ShardUsage {
     items: u64,
     /// Its limit as it was set.
     items_per_shard: u64,
-    /// It creates no item while it has so many. With `--shop`, this is the limit times the shards.
+    /// It creates no item while it has so many. In a shop, this is the limit times the shards.
     #[schema(required = false)]
     items_max: u64,
     /// The sold holds that it has in memory.
@@ -118,7 +118,7 @@ pub(crate) struct PutLimits {
     #[schema(minimum = 1, maximum = 316_224_000_000_u64)]
     sold_retention_ms: Option<u64>,
     /// The age up to which a filed sale is found and can be returned; 0 ends the history. Older
-    /// ones are forgotten for good. Needs schema version 8, and `--shop` or a single shard.
+    /// ones are forgotten for good. Needs homes by tenant, or a single shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 0, maximum = 3_162_240_000_000_u64)]
     history_ms: Option<u64>,
@@ -171,14 +171,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         fields.reject("sold_retention_ms", &rule);
     }
     fields.finish()?;
-    state.require_schema("a change of the limits", SchemaVersion::SIXTH, call.deadline()?).await?;
     let PutLimits { items_per_shard: items_max, sold_retention_ms, history_ms } = request;
     if history_ms.is_some_and(|ms| ms > 0) {
         state
             .require_one_home("History", "A longer retention keeps old sales in memory instead.")?;
-    }
-    if history_ms.is_some() {
-        state.require_schema("history", SchemaVersion::EIGHTH, call.deadline()?).await?;
     }
     let change = LimitChange { items_max, sold_retention_ms, history_ms };
     let effects = state.gateway.effects_of(change, state.access.now(), NAMED_MAX + 1);

@@ -249,7 +249,7 @@ pub(crate) async fn upgrade(state: &HttpState, call: &HttpCall) -> HandlerResult
 }
 
 pub(crate) fn upgrade_doc() -> RouteDoc {
-    immediate_change_doc("Upgrades the cluster to the next schema version")
+    immediate_change_doc("Upgrades the cluster to the newest schema version")
 }
 
 async fn submit(

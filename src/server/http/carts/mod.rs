@@ -4,7 +4,7 @@ pub(super) mod order;
 pub(super) mod refusal;
 
 use holdfast_ledger::shop::cart::CartOrder;
-use holdfast_ledger::{Answer, Refusal, SchemaVersion};
+use holdfast_ledger::{Answer, Refusal};
 
 use super::holds::transitions::Conclusion;
 use super::holds::{HoldAction, respond, sales};
@@ -87,5 +87,5 @@ async fn prepare(
     if order.cart.options.paid {
         return sales::prepare(state, order, deadline).await;
     }
-    state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await
+    Ok(())
 }

@@ -112,7 +112,7 @@ function nodeCard({ id, answers, leads, http_addr, region, clock_offset_ms }, vi
   const { disk, memory_resident_bytes: memory, memory_limit_bytes: limit } = view ?? {};
   const free = disk && `${byteSize(disk.free_bytes)} of ${byteSize(disk.total_bytes)}`;
   const offset = answers && clock_offset_ms?.toLocaleString([], { signDisplay: "exceptZero" });
-  const silence = "It sent no report. Before schema version 6, open its own page.";
+  const silence = "It sent no report. Open its own page.";
   return el("li.card",
     el("h3", `Node ${id} `, answers ? badge("good", "Up") : badge("bad", "Down")),
     el("p.quiet", place.filter(Boolean).join(" · ")),

@@ -33,7 +33,7 @@ pub(crate) struct NodeAlert {
     /// The remedy, with a command where possible.
     pub act: String,
     /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner`,
-    /// `short-disk`, `short-memory` or `other`. Older nodes omit it; kinds may be added.
+    /// `short-disk`, `short-memory` or `other`. Kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -114,7 +114,7 @@ pub(crate) fn alerts(
             format!("{} belongs to no cluster yet", health::node_label(status)),
             format!("the node has no data and cannot serve requests: {} is empty", status.data_dir),
             "if the node is a wiped member: holdfast node replace ID, on another node. Only for a \
-             new cluster: holdfast cluster init --shop --nodes URL,URL,URL",
+             new cluster: holdfast cluster init --nodes URL,URL,URL",
         ));
     }
     found.extend(disk_alerts(status, progress));

@@ -25,7 +25,7 @@ use super::openapi::parameter::{one_of, query, text};
 use super::openapi::route_doc::RouteDoc;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
-use super::schema_gate::UNFOUNDED;
+use super::schema_gate::NOT_UPGRADED;
 use super::state::HttpState;
 use crate::service::{NodeProgress, NodeStatus};
 use crate::shard::{Role, ShardStatus};
@@ -38,7 +38,7 @@ pub(crate) fn not_serving_detail(status: &NodeStatus) -> String {
             "{} belongs to no cluster yet: {} is empty. If its data is elsewhere, restart it with \
              that directory. If it was a member and has lost its data, run `holdfast status` with \
              the other nodes' URLs, which prints the `holdfast node replace` to run. Only for a \
-             new cluster, run `holdfast cluster init --shop`.",
+             new cluster, run `holdfast cluster init`.",
             node_label(status),
             status.data_dir
         ),
@@ -105,9 +105,9 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     } else {
         serves_all_shards(&status, &progress)
     };
-    if is_ready && state.is_unfounded() {
+    if is_ready && !state.is_upgraded() {
         is_ready = false;
-        reasons.push(UNFOUNDED.to_owned());
+        reasons.push(NOT_UPGRADED.to_owned());
     }
     let (code, mut text) = if is_ready {
         (StatusCode::OK, "ready\n".to_owned())

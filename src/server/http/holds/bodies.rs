@@ -197,7 +197,7 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     missing_lines: Option<usize>,
-    /// An order's paid units whose item was deleted before they shipped. Needs schema version 9.
+    /// An order's paid units whose item was deleted before they shipped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false, max_items = 100)]
     undeliverable: Vec<UndeliverableBody>,

@@ -1,14 +1,13 @@
 //! Idempotency keys on their way to the ledger: the spelling of a placing key, and complete voids.
 //!
-//! `"k"` and `k` are one key. The ledger matches both from schema version 4 on, within a bucket.
-//! Two cases remain for this file. Before version 4 a key is stored as it was sent, because a retry
-//! may reach an older node. Without a buyer the key chooses the bucket, so its spellings may differ
-//! in their buckets; from version 4 on such a key is stored without quotes.
+//! `"k"` and `k` are one key, and the ledger matches both within a bucket. Without a buyer the key
+//! chooses the bucket, so such a key is stored without quotes. Data from before schema version 4
+//! may have it with them.
 
 use futures_util::future::join;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::{
-    Answer, Command, Found, KeyScope, KeyUse, PlaceRef, Receipt, Scope, Void, respelled, unquoted,
+    Answer, Command, Found, KeyScope, KeyUse, PlaceRef, Receipt, Void, respelled, unquoted,
 };
 
 use crate::http::problem::body::ProblemBody;
@@ -48,34 +47,12 @@ impl KeyStatus {
     }
 }
 
-/// Returns the item, buyer and key of a command's scope; a missing one is empty.
-fn names(scope: Scope<'_>) -> [&str; 3] {
-    match scope {
-        Scope::Placing(scope) => [scope.name.item, scope.buyer.unwrap_or_default(), scope.key],
-        Scope::Hold { key, .. } => ["", "", key],
-        Scope::Adjustment { name, key } => [name.item, "", key],
-        Scope::Item(name) => [name.item, "", ""],
-        Scope::State => [""; 3],
-    }
-}
-
 /// Returns whether a command needs no [`prepare`]. True for nearly all of them.
-pub(crate) fn is_ready(state: &HttpState, command: &PackedCommand) -> bool {
-    if command.has_options() && state.node.schema() < command.since() {
-        return false;
-    }
-    let scope = command.scope();
-    if let Scope::Placing(scope) = scope
-        && scope.key.starts_with('"')
-        && command.is_place()
-        && !(scope.buyer.is_some() && state.gateway.matches_both_spellings(scope.name))
-    {
-        return false;
-    }
-    state.stores(&names(scope))
+pub(crate) fn is_ready(command: &PackedCommand) -> bool {
+    command.placing().is_none_or(|place| place.buyer.is_some() || !place.key.starts_with('"'))
 }
 
-/// Checks that the cluster stores a command's names, and chooses the spelling of a placing key.
+/// Chooses the spelling of a placing key.
 ///
 /// # Errors
 ///
@@ -85,22 +62,13 @@ pub(crate) async fn prepare(
     command: &mut PackedCommand,
     deadline: Instant,
 ) -> Result<(), HttpError> {
-    state.require_storable(&names(command.scope()), deadline).await?;
-    if command.has_options() {
-        let feature = match command.placing().and_then(|place| place.options.predecessor()) {
-            Some(_) => "a hold with `replaces` or `returns`",
-            None => "a hold with named units, lines or a wait",
-        };
-        state.require_schema(feature, command.since(), deadline).await?;
-    }
     let Some(place) = command.placing() else { return Ok(()) };
     let Some(key) = unquoted(place.key) else { return Ok(()) };
     let bare = PlaceRef { key, ..place };
     let [with, without] = [place, bare]
         .map(|one| state.gateway.receipt(one.key_scope().owned(), Consistency::Leader, deadline));
     let (with, without) = join(with, without).await;
-    let order = KeyStatus::of(&without).cmp(&KeyStatus::of(&with));
-    let takes_bare = order.is_gt() || (order.is_eq() && state.has_wide_names());
+    let takes_bare = KeyStatus::of(&without) >= KeyStatus::of(&with);
     let chosen = if takes_bare { without } else { with };
     map_reply(chosen.unknown_as_late())?;
     if takes_bare {
@@ -129,9 +97,8 @@ pub(crate) async fn complete_void(
 ) -> Result<Option<Reply>, HttpError> {
     let Some((Void { scope }, is_final)) = void.voiding() else { return Ok(None) };
     if let Some(other) = other_spelling(scope) {
-        // From version 4 on, the void of a bare key also stops later copies in quotes.
-        let is_covered = state.has_wide_names()
-            && unquoted(&scope.key).is_none()
+        // The void of a bare key also stops later copies in quotes.
+        let is_covered = unquoted(&scope.key).is_none()
             && KeyStatus::of(
                 &state.gateway.receipt(other.clone(), Consistency::Leader, deadline).await,
             ) <= KeyStatus::Voided;

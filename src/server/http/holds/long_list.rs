@@ -24,7 +24,7 @@ pub(in crate::http) async fn local_origins(
     if !state.gateway.has_long_hold_list(shards, name) {
         return Ok(None);
     }
-    // Only the log position of each answer is needed, and older leaders know this query.
+    // Only the log position of each answer is needed.
     let query = Query::Items { tenant: name.tenant.to_owned(), after: None, limit: 0 };
     let mut origins = Vec::new();
     for (_, origin) in state.find_in(call, shards, &query, consistency).await? {

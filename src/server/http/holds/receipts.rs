@@ -5,7 +5,7 @@ use axum::response::Response;
 use holdfast_client::api::{self, ProblemKind, ReceiptState};
 use holdfast_ledger::{
     Answer, Command, Found, HoldView, ItemName, KeyScope, OrderBook, Query, Receipt, RecordRefund,
-    SchemaVersion, Void, unquoted,
+    Void, unquoted,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -196,7 +196,6 @@ pub(crate) async fn refund(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let key = call.id_in_path(2, "key")?;
     let deadline = call.deadline()?;
     let mut scope = call.fields()?.parse(|fields| void_scope(fields, tenant.to_owned(), key))?;
-    state.require_schema("recording a refund", SchemaVersion::EIGHTH, deadline).await?;
     if scope.name.stock_item().is_none() {
         orders::require_book(state, tenant, deadline).await?;
         let sale = Box::pin(state.gateway.separate_sale_of(&scope, deadline)).await;

@@ -100,7 +100,7 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
         }
         ReplaceObstacle::OtherItem => {
             "is for another item. Place the new hold first, then release or return the old one. \
-             In a `--shop` cluster, `POST /v1/orders` exchanges between items"
+             In a shop, `POST /v1/orders` exchanges between items"
         }
         ReplaceObstacle::OtherBucket => {
             "is for an item of several buckets, so its successor needs the same `buyer` and \

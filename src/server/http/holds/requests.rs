@@ -66,9 +66,9 @@ placement! {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
-        /// True sells the successor of `returns` in the same step. Needs schema version 7.
+        /// True sells the successor of `returns` in the same step.
         confirm: Option<bool>,
-        /// Further holds, placed all or none. Needs `buyer` and schema version 5. The parts of
+        /// Further holds, placed all or none. Needs `buyer`. The parts of
         /// bundles are added by the server, and count towards the 32.
         #[schema(max_items = 32)]
         lines: Option<Vec<LineRequest>>,
@@ -91,7 +91,7 @@ placement! {
         /// The item.
         #[schema(min_length = 1, max_length = 128)]
         item: Option<String>,
-        /// Counted items, of which the first that has the whole quantity is taken. Needs `--shop`.
+        /// Counted items, of which the first that has the whole quantity is taken.
         #[schema(min_items = 1, max_items = 8)]
         from: Option<Vec<String>>,
     }
@@ -111,7 +111,7 @@ pub(crate) struct VoidRequest {
     buyer: Option<String>,
     /// The region that the placement named.
     region: Option<String>,
-    /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+    /// True remembers the end as long as a sale, as for an order.
     #[serde(rename = "final")]
     is_final: Option<bool>,
 }
@@ -129,9 +129,9 @@ struct ReturnedRequest {
     /// The named units; required for a part of a hold whose units have names.
     #[schema(min_items = 1, max_items = 64)]
     units: Option<Vec<String>>,
-    /// False keeps the units off sale, so the successor needs others. Needs schema version 7.
+    /// False keeps the units off sale, so the successor needs others.
     restock: Option<bool>,
-    /// True takes back shipped units instead of unshipped ones. Needs schema version 7.
+    /// True takes back shipped units instead of unshipped ones.
     after_shipment: Option<bool>,
 }
 
@@ -169,7 +169,7 @@ pub(crate) struct ReleaseRequest {
     /// The reason, at most 128 bytes.
     #[schema(min_length = 1, max_length = 128)]
     reason: Option<String>,
-    /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+    /// True remembers the end as long as a sale, as for an order.
     #[serde(rename = "final")]
     is_final: Option<bool>,
 }
@@ -189,7 +189,7 @@ pub(crate) struct ReturnRequest {
     restock: Option<bool>,
     /// True returns a whole cart: all unshipped units of it and of its lines.
     lines: Option<bool>,
-    /// True takes back shipped units instead, by default all. Needs schema version 7.
+    /// True takes back shipped units instead, by default all.
     after_shipment: Option<bool>,
 }
 
@@ -204,7 +204,7 @@ pub(crate) struct ShipRequest {
     /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
     lines: Option<bool>,
     /// The `line_count` that an order had when it was packed; later lines stay.
-    /// Required for lines that were added after a shipment. Needs schema version 8.
+    /// Required for lines that were added after a shipment.
     #[schema(minimum = 1, maximum = 100)]
     line_count: Option<u8>,
     /// The `unit_count` that the order had then. If units were cancelled since, the
@@ -306,7 +306,7 @@ macro_rules! operations {
                 /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
                 lines: Option<bool>,
                 /// The `line_count` that an order had when it was packed; later lines stay.
-                /// Required for lines that were added after a shipment. Needs schema version 8.
+                /// Required for lines that were added after a shipment.
                 #[schema(minimum = 1, maximum = 100)]
                 line_count: Option<u8>,
                 /// The `unit_count` that the order had then. If units were cancelled since, the
@@ -380,14 +380,14 @@ operations! {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
-        /// True sells the successor of `returns` in the same step. Needs schema version 7.
+        /// True sells the successor of `returns` in the same step.
         confirm: Option<bool>,
     },
     Order {
         /// The buyer, whose units count against each item's limit.
         #[schema(min_length = 1, max_length = 128)]
         buyer: String,
-        /// The holds, placed all or none. The parts of bundles count too. Over 32 need `--shop`.
+        /// The holds, placed all or none. The parts of bundles count too.
         #[schema(min_items = 1, max_items = 100)]
         lines: Vec<OrderLineRequest>,
         /// The shop's order number. It passes to each line, and to a successor, that has none.
@@ -396,19 +396,19 @@ operations! {
         /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
         #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
         ttl_ms: Option<u64>,
-        /// The id of any buyer's unsold order, which is released in the same step. Needs `--shop`.
+        /// The id of any buyer's unsold order, which is released in the same step.
         replaces: Option<String>,
-        /// Sold units of any item, which are returned in the same step. Needs `--shop`.
+        /// Sold units of any item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
         /// True sells an order with `returns` in the same step.
         confirm: Option<bool>,
         #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
                  The first call with it holds the units that long, as far as the rules allow, and \
-                 renews an expired order. It may differ in a retry. Needs schema version 8."]
+                 renews an expired order. It may differ in a retry."]
         #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
         pay_within_ms: Option<u64>,
         #[doc = "True renews the key's order under a new id if it has expired and its units are \
-                 free. It may differ in a retry. Needs schema version 8."]
+                 free. It may differ in a retry."]
         reacquire: Option<bool>,
     },
     /// Moves a hold's deadline.
@@ -444,7 +444,7 @@ operations! {
         hold: String,
         /// The reason, at most 128 bytes.
         reason: Option<String>,
-        /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+        /// True remembers the end as long as a sale, as for an order.
         #[serde(rename = "final")]
         is_final: Option<bool>,
     },
@@ -463,7 +463,7 @@ operations! {
         restock: Option<bool>,
         /// True returns a whole cart: all unshipped units of it and of its lines.
         lines: Option<bool>,
-        /// True takes back shipped units instead, by default all. Needs schema version 7.
+        /// True takes back shipped units instead, by default all.
         after_shipment: Option<bool>,
     },
     /// Voids a placing key permanently.
@@ -479,7 +479,7 @@ operations! {
         buyer: Option<String>,
         /// The region that the placement named.
         region: Option<String>,
-        /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+        /// True remembers the end as long as a sale, as for an order.
         #[serde(rename = "final")]
         is_final: Option<bool>,
     },

@@ -2,7 +2,7 @@
 
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::cart::CartOrder;
-use holdfast_ledger::{Command, NameRef, SchemaVersion, Scope, Void};
+use holdfast_ledger::{Command, NameRef, Scope, Void};
 use utoipa::openapi::Required;
 
 use super::bodies::HoldBody;
@@ -113,13 +113,12 @@ pub(crate) async fn redirect_void(
     Ok(())
 }
 
-/// Checks the schema version, and spells the key as a placement would.
+/// Spells the key as a placement would.
 pub(crate) async fn prepare(
     state: &HttpState,
     order: &mut CartOrder,
     deadline: Instant,
 ) -> Result<(), HttpError> {
-    state.require_schema("recording a paid sale", SchemaVersion::SEVENTH, deadline).await?;
     let mut command = PackedCommand::Place(PackedPlace::of(order.cart.borrowed()));
     state.prepare(&mut command, deadline).await?;
     if let Some(place) = command.placing() {

@@ -50,7 +50,7 @@ impl SearchCursor {
     fn text(&self) -> String {
         let meaning = self.meaning as u8;
         let SearchPoint { item, bucket, slot, sequence } = &self.point;
-        // Older nodes read a buyer's cursor, which has no slot.
+        // A buyer's cursor has no slot.
         let slot = if *slot == 0 { String::new() } else { format!("-{slot}") };
         BASE64_URL_SAFE_NO_PAD.encode(format!("{meaning}.{bucket}{slot}.{sequence}.{item}"))
     }

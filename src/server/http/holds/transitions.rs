@@ -3,8 +3,7 @@
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
 use holdfast_ledger::{
-    Answer, ChangeOrder, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return,
-    SchemaVersion, Ship,
+    Answer, ChangeOrder, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return, Ship,
 };
 
 use super::shortage;
@@ -99,8 +98,6 @@ impl Subject {
         } else if let (Subject::Return(returned), Some(cart)) = (self, refusing_cart(reply))
             && state.gateway.is_orphan(returned, cart, deadline).await?
         {
-            let feature = "the return of a part whose bundle is gone";
-            state.require_schema(feature, SchemaVersion::SEVENTH, deadline).await?;
             let orphan = Command::Return(Return { is_orphan: true, ..returned.clone() });
             *reply = state.gateway.forward(orphan.into(), Consistency::Leader, deadline).await;
         }

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use holdfast_client::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
     Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, FinalAdjust, ItemName,
-    Protection, Refusal, SchemaVersion, ShelfReport,
+    Protection, Refusal, ShelfReport,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -129,7 +129,7 @@ pub(crate) struct AdjustRequest {
     #[schema(nullable = false)]
     only_free: Option<bool>,
     /// With a positive `delta` and a `region`: raises that region's floor over the new units, so
-    /// that no other region can buy them. Needs schema version 10.
+    /// that no other region can buy them.
     #[schema(nullable = false)]
     protect: Option<bool>,
     /// Stores a refusal of the stock under the key, so that no attempt with that key acts later.
@@ -275,33 +275,20 @@ impl ParsedAdjustment {
     ///
     /// # Errors
     ///
-    /// Definite failures only: an unknown region, or a schema version that is too old.
+    /// Definite failures only: an unknown region.
     pub(super) async fn into_command(
         self,
         state: &HttpState,
         call: &HttpCall,
     ) -> Result<Command, HttpError> {
-        let deadline = call.deadline()?;
         let (mut adjust, region, is_final) = match self {
             ParsedAdjustment::Total { adjust, region, is_final } => (adjust, region, is_final),
-            ParsedAdjustment::Count(count) => {
-                let command = Command::Count(count);
-                state.require_schema("this change", command.since(), deadline).await?;
-                return Ok(command);
-            }
+            ParsedAdjustment::Count(count) => return Ok(Command::Count(count)),
         };
-        if adjust.protect.is_some() {
-            state.require_schema("`protect`", SchemaVersion::TENTH, deadline).await?;
-        }
         if let Some(region) = region {
             adjust = Box::pin(in_region(state, call, adjust, &region)).await?;
         }
-        if adjust.only_free {
-            state.require_schema("`only_free`", SchemaVersion::SEVENTH, deadline).await?;
-        }
-        state.require_storable(&[&adjust.name.item, &adjust.key], deadline).await?;
         if is_final {
-            state.require_schema("`final`", SchemaVersion::EIGHTH, deadline).await?;
             return Ok(Command::FinalAdjust(Box::new(FinalAdjust::One(adjust))));
         }
         Ok(Command::Adjust(adjust))

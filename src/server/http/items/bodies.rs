@@ -49,7 +49,7 @@ pub(crate) struct ItemRequest {
     /// Caller-defined metadata, at most 4 KiB in total, stored unchanged.
     metadata: Option<BTreeMap<String, String>>,
     #[doc = "Whether a placement without `buyer` is refused with 422; false when absent. Set it \
-             beside every `limit_per_buyer`. Needs schema version 4."]
+             beside every `limit_per_buyer`."]
     buyer_required: Option<bool>,
     #[schema(nullable = false)]
     draw: Option<DrawSource>,
@@ -57,21 +57,21 @@ pub(crate) struct ItemRequest {
     waiting: Option<WaitingList>,
     #[doc = "Makes the item a bundle: each of its units also takes units of these counted items. A \
              bundle's definition must repeat it; `[]` makes the item an ordinary one. It can be \
-             added while no unit is held or sold. Needs schema version 6."]
+             added while no unit is held or sold."]
     #[schema(nullable = false, max_items = 32)]
     includes: Option<Vec<IncludedItem>>,
     #[doc = "How long the item's sales stay in memory, in ms, if that is \
              longer than the cluster's retention. Without it the item keeps its value; 0 removes \
-             that. Needs schema version 7."]
+             that."]
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
     sold_retention_ms: Option<u64>,
     #[doc = "False for units that are never sent, such as tickets or a gift card's cents. Their \
              lines are on no pick list, an order's shipment skips them, and its return always \
-             restocks them. Without it the item keeps its value. Needs schema version 8."]
+             restocks them. Without it the item keeps its value."]
     ships: Option<bool>,
     #[doc = "Keeps all regions on the item's home shard, also those that are added later. Each \
              has one bucket. Their lines are then placed, edited and changed like those of any \
-             other item. Without it the item keeps its value. Needs schema version 10."]
+             other item. Without it the item keeps its value."]
     local_regions: Option<bool>,
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use holdfast_client::api::{ProblemKind, SaleState, SoldOutItem};
 use holdfast_ledger::shop::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
-use holdfast_ledger::{Found, ItemName, ItemView, NameRef, Query, RegionInfo, SchemaVersion};
+use holdfast_ledger::{Found, ItemName, ItemView, NameRef, Query, RegionInfo};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -66,7 +66,6 @@ pub(super) async fn check_parts(
     parts: &[BundlePart],
 ) -> Result<(), HttpError> {
     let deadline = call.deadline()?;
-    state.require_schema("`includes`", SchemaVersion::SIXTH, deadline).await?;
     let call = &call.without_redirect();
     let current = spread::read(state, call, name).await?;
     let known = current.as_ref().map_or(&[][..], |item| item.definition.settings.parts());
@@ -168,13 +167,8 @@ impl PartStock {
     }
 
     /// Returns the part's stock for a bundle's line in this region.
-    fn for_line(
-        state: &HttpState,
-        mut stock: StockBody,
-        levels: &RegionLevels,
-        of_bundle: &str,
-    ) -> PartStock {
-        let region = region_stock::part_region(state, &levels.item, of_bundle);
+    fn for_line(mut stock: StockBody, levels: &RegionLevels, of_bundle: &str) -> PartStock {
+        let region = region_stock::part_region(&levels.item, of_bundle);
         let share = levels.narrow(&mut stock, region);
         let stock = StockBody { in_transit: share.in_transit, held: share.held, ..stock };
         let is_bundle = !levels.item.definition.settings.parts().is_empty();
@@ -198,7 +192,7 @@ impl PartStock {
             }
             PartScope::Line(of_bundle) => {
                 let levels = RegionLevels::read(state, call, item, consistency).await?;
-                Ok(PartStock::for_line(state, stock, &levels, of_bundle))
+                Ok(PartStock::for_line(stock, &levels, of_bundle))
             }
         }
     }
@@ -215,7 +209,7 @@ impl PartStock {
                 let Some((stock, levels)) = stock.zip(RegionLevels::local(state, name)) else {
                     return PartStock::default();
                 };
-                PartStock::for_line(state, stock, &levels, of_bundle)
+                PartStock::for_line(stock, &levels, of_bundle)
             }
         }
     }

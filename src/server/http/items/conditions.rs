@@ -5,16 +5,13 @@
 //! command that has no place for a revision.
 
 use axum::http::header;
-use holdfast_ledger::{AtRevision, Command, Refusal, SchemaVersion, StateChange};
+use holdfast_ledger::{AtRevision, Command, Refusal, StateChange};
 
 use super::spread;
 use crate::http::problem::HttpError;
 use crate::http::problem::refusals::refusal;
 use crate::http::request::{HttpCall, digits, explain};
 use crate::http::state::HttpState;
-
-/// The first version with [`Command::AtRevision`].
-const AT_REVISION_SINCE: SchemaVersion = SchemaVersion::TENTH;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum IfMatch {
@@ -102,16 +99,14 @@ pub(crate) async fn check(state: &HttpState, call: &HttpCall) -> Result<Option<u
     Ok(Some(current))
 }
 
-/// Checks a call's `If-Match`, and returns the command for its change. From [`AT_REVISION_SINCE`]
-/// on, the ledger checks the revision again in the change's own entry.
+/// Checks a call's `If-Match`, and returns the command for its change. The ledger checks the
+/// revision again in the change's own entry.
 pub(crate) async fn guard(
     state: &HttpState,
     call: &HttpCall,
     change: StateChange,
 ) -> Result<Command, HttpError> {
-    if let Some(revision) = check(state, call).await?
-        && state.has_schema(AT_REVISION_SINCE, call.deadline()?).await?
-    {
+    if let Some(revision) = check(state, call).await? {
         return Ok(Command::AtRevision(AtRevision { revision, change }));
     }
     Ok(change.into())

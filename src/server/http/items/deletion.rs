@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::{HoldSearch, HoldState, HoldView, ItemName, SchemaVersion, SearchPoint};
+use holdfast_ledger::{HoldSearch, HoldState, HoldView, ItemName, SearchPoint};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -50,12 +50,9 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let found = runtime::timeout((deadline.max(now) - now) / 4, survey).await;
     let (sales, more_sales) = found.ok().flatten().unwrap_or((Vec::new(), true));
     let steps = state.item_steps(call)?;
-    let (number, origin) = if let Some(revision) = if_revision
-        && state.has_schema(SchemaVersion::DELETE_AT_REVISION, deadline).await?
-    {
-        steps.delete_at_revision(name, revision).await?
-    } else {
-        steps.delete(name, if_revision).await?
+    let (number, origin) = match if_revision {
+        Some(revision) => steps.delete_at_revision(name, revision).await?,
+        None => steps.delete(name).await?,
     };
     let is_line = |sale: &HoldView| sale.facts.as_ref().is_some_and(|facts| facts.line.is_some());
     if let Some(line) = sales.iter().find(|sale| sale.units_to_ship() > 0 && is_line(sale)) {

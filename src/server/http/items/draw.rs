@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
-use holdfast_ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView, Rule};
+use holdfast_ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -21,7 +21,7 @@ use crate::service::DrawView;
 use crate::shard::Consistency;
 
 /// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
-/// Needs schema version 5 and, when it is added, a future `sale.opens_at` and an item without
+/// When it is added, it needs a future `sale.opens_at` and an item without
 /// holds. It cannot be changed or removed.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -97,7 +97,7 @@ pub(super) fn read_rules(draw: &mut Fields<'_>) -> DrawRules {
 }
 
 /// Refuses to add a draw to an item that has had holds on any shard. The ledger sees only the
-/// home shard, and before schema version 6 it takes a voided key for a hold.
+/// home shard.
 pub(super) async fn check_addition(
     state: &HttpState,
     call: &HttpCall,
@@ -117,17 +117,11 @@ pub(super) async fn check_addition(
     let uses = state.gateway.earlier_uses(&item, call.deadline()?).await;
     let uses = uses.map_err(|reply| HttpError::from(reply).for_read())?;
     let uses = uses.ok_or_else(HttpError::late_read)?;
-    let rule = if uses.contains(&ItemUse::Holds) {
-        "cannot be added to an item that has had holds"
-    } else if uses[0] == ItemUse::VoidedKeys
-        && !state.has_schema(Rule::DrawNeedsUnusedItem.since(), call.deadline()?).await?
-    {
-        "cannot be added while the item remembers voided keys; run `holdfast cluster upgrade`, or \
-         delete the item and create it with its draw"
-    } else {
-        return Ok(());
-    };
-    Err(HttpError::invalid("draw", BrokenRule::Predicate(rule.into())))
+    if uses.contains(&ItemUse::Holds) {
+        let rule = "cannot be added to an item that has had holds";
+        return Err(HttpError::invalid("draw", BrokenRule::Predicate(rule.into())));
+    }
+    Ok(())
 }
 
 /// `GET /v1/items/{item}/draw`

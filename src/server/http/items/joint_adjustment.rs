@@ -5,7 +5,7 @@ use futures_util::future::try_join_all;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::{
     AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, ItemName, ItemView,
-    JOINT_ITEMS_MAX, NameRef, Protection, Refusal, SchemaVersion,
+    JOINT_ITEMS_MAX, NameRef, Protection, Refusal,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -55,7 +55,7 @@ struct ItemDeltaRequest {
     /// False lets a tracked item become short.
     only_free: Option<bool>,
     /// With a positive `delta`: the region whose quota rises with the total. An item may have one
-    /// change for each region. Needs schema version 11.
+    /// change for each region.
     #[schema(nullable = false, min_length = 1, max_length = 128)]
     region: Option<String>,
     /// With a `region`: raises its floor over the new units, so that no other region can buy them.
@@ -101,9 +101,6 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
                    them. `/v1/adjustments:batch` takes many independent changes.";
     state.require_one_home("Adjusting several items together", instead)?;
     let deadline = call.deadline()?;
-    if many.changes.iter().any(|change| change.region.is_some()) {
-        state.require_schema("`region`", SchemaVersion::ELEVENTH, deadline).await?;
-    }
     let protected = many.changes.iter_mut().filter(|change| change.protect.is_some());
     let reads = protected.map(|change| read_protection(state, call, tenant, change));
     let protected_items = try_join_all(reads).await?;
@@ -146,7 +143,7 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
-    RouteDoc::change("items", "Changes the stock of up to 250 items, all or none; needs `--shop`")
+    RouteDoc::change("items", "Changes the stock of up to 250 items, all or none")
         .keyed()
         .body::<JointAdjustmentRequest>(Required::True)
         .returns::<JointAdjustmentBody>(200, "Changed.")

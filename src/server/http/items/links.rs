@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
-use holdfast_ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SchemaVersion, SetLink};
+use holdfast_ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SetLink};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -82,7 +82,6 @@ pub(crate) struct LinkRequest {
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
     let name = call.item()?;
-    state.require_schema("a link", SchemaVersion::SIXTH, call.deadline()?).await?;
     let (found, origin) = state.find(call, Query::Links(name), consistency).await?;
     let Found::Links(links) = found else { return Err(origin.not_found("item")) };
     respond(*links, &origin)

@@ -26,7 +26,7 @@ use axum::response::Response;
 use holdfast_client::api::{ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
     Answer, Collapse, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
-    Mode, Query, RegionPlan, SchemaVersion, SetMode, StateChange,
+    Mode, Query, RegionPlan, SetMode, StateChange,
 };
 use utoipa::openapi::Required;
 
@@ -86,21 +86,6 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     let definition = read_definition(&mut fields);
     fields.finish()?;
-    if definition.buyer_required {
-        let since = SchemaVersion::BUYER_REQUIRED;
-        state.require_schema("`buyer_required`", since, call.deadline()?).await?;
-    }
-    if definition.settings.sold_retention_ms.is_some() {
-        let since = SchemaVersion::SEVENTH;
-        state.require_schema("`sold_retention_ms`", since, call.deadline()?).await?;
-    }
-    if definition.settings.ships.is_some() {
-        state.require_schema("`ships`", SchemaVersion::EIGHTH, call.deadline()?).await?;
-    }
-    if definition.settings.local_regions.is_some() {
-        state.require_schema("`local_regions`", SchemaVersion::TENTH, call.deadline()?).await?;
-    }
-    state.require_storable(&[&name.item], call.deadline()?).await?;
     if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, &name)).await?;
     }

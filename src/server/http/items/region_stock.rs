@@ -5,7 +5,7 @@
 //! whose region it lacks or has closed, because it refuses that buyer's line whatever its stock.
 
 use holdfast_client::api::{SaleState, SoldOutItem};
-use holdfast_ledger::{DEFAULT_REGION, ItemView, Level, Levels, NameRef, RegionOrdinal, Rule};
+use holdfast_ledger::{DEFAULT_REGION, ItemView, Level, Levels, NameRef, RegionOrdinal};
 use utoipa::openapi::path::Parameter;
 
 use super::bodies::StockBody;
@@ -33,18 +33,10 @@ pub(super) fn line_region<'a>(item: &ItemView, of_buyer: &'a str) -> &'a str {
 }
 
 /// Returns the region of a part's line, given that of its bundle's line.
-pub(super) fn part_region<'a>(
-    state: &HttpState,
-    part: &'a ItemView,
-    of_bundle: &'a str,
-) -> &'a str {
+pub(super) fn part_region<'a>(part: &'a ItemView, of_bundle: &'a str) -> &'a str {
     let is_local = part.is_on_one_shard();
     let has_region = part.region_list.iter().any(|region| region.name == of_bundle);
-    if is_local && has_region && state.node.schema() >= Rule::PartTakesRegionOfLine.since() {
-        of_bundle
-    } else {
-        &part.default_region
-    }
+    if is_local && has_region { of_bundle } else { &part.default_region }
 }
 
 /// The units of an item that a region can get, now or later.

@@ -1,4 +1,4 @@
-//! Reads and shows the members of an item that need schema version 5 or later.
+//! Reads and shows the optional settings of an item.
 
 use holdfast_ledger::cluster::capacity::SOLD_RETENTION_MS_MAX;
 use holdfast_ledger::{ItemSettings, WaitingRules};
@@ -31,7 +31,7 @@ fn read_waiting(waiting: &mut Fields<'_>) -> WaitingRules {
 }
 
 /// Lets placements with `wait_ms` wait for units. Needs `limit_per_buyer`, a counted item of one
-/// bucket, and schema version 5. If it is removed, holds that already wait keep their places.
+/// bucket. If it is removed, holds that already wait keep their places.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WaitingList {

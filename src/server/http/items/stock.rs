@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use holdfast_client::api::{self, ProblemKind, SaleState};
+use holdfast_client::api::{self, SaleState};
 use holdfast_ledger::{
-    Availability, Found, ItemName, ItemView, Mode, Query, SchemaVersion, ShardId, ShelfFigures,
-    StockFacts,
+    Availability, Found, ItemName, ItemView, Mode, Query, ShardId, ShelfFigures, StockFacts,
 };
 
 use super::bodies::StockBody;
@@ -20,9 +19,6 @@ use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
 use crate::service::shards_of;
 use crate::shard::Consistency;
-
-/// The first version in which every node answers [`Query::Stock`].
-const STOCK_QUERY_SINCE: SchemaVersion = SchemaVersion::SIXTH;
 
 /// `GET /v1/items/{item}/availability`
 pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -70,7 +66,7 @@ pub(super) async fn read_own(
 ) -> Result<(StockBody, Box<ItemView>, Origin), HttpError> {
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = shards_of(&item);
-    let found = find_stock(state, call, &name, &shards, consistency).await?;
+    let found = state.find_in(call, &shards, &Query::Stock(name.clone()), consistency).await?;
     let mut read = Vec::with_capacity(found.len());
     let home = shards[0];
     let mut home_origin = found[0].1;
@@ -100,24 +96,6 @@ pub(super) async fn read_own(
     answer.named_units = state.gateway.is_distinct(&item);
     answer.revision.get_or_insert(item.revision);
     Ok((answer, item, home_origin))
-}
-
-/// Reads an item's stock on each shard, with its shipments if every node can tell them.
-async fn find_stock(
-    state: &HttpState,
-    call: &HttpCall,
-    name: &ItemName,
-    shards: &[ShardId],
-    consistency: Consistency,
-) -> Result<Vec<(Found, Origin)>, HttpError> {
-    if state.node.schema() >= STOCK_QUERY_SINCE {
-        match state.find_in(call, shards, &Query::Stock(name.clone()), consistency).await {
-            // A program's own `NodeApi` knows only the released queries.
-            Err(failure) if failure.problem.status == ProblemKind::NotImplemented.status() => {}
-            result => return result,
-        }
-    }
-    state.find_in(call, shards, &Query::Availability(name.clone()), consistency).await
 }
 
 pub(super) fn sum_stock(

@@ -222,7 +222,7 @@ fn for_orders(same: &Operation, route: Route, order_path: OrderPath) -> Operatio
     operation.tags = Some(vec!["orders".to_owned()]);
     operation.extensions = Some([("x-same-as", route.word())].into_iter().collect());
     let note = format!(
-        "This is the same call as `{} {}`, which older nodes know too. Metrics count it as `{}`.",
+        "This is the same call as `{} {}`. Metrics count it as `{}`.",
         route.method(),
         route.path(),
         route.word()

@@ -30,7 +30,7 @@ pub(crate) struct OrderBookRequest {
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
     sold_retention_ms: Option<u64>,
     #[doc = "The longest time for which `pay_within_ms` holds an order's units, in ms, whatever \
-             `max_lifetime_ms` says; 0 removes the rule. Needs `--shop` and schema version 8."]
+             `max_lifetime_ms` says; 0 removes the rule."]
     #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
     hold_for_payment_ms: Option<u64>,
 }

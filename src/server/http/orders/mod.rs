@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::shop::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
-use holdfast_ledger::{NameRef, OrderBook, Place, SchemaVersion};
+use holdfast_ledger::{NameRef, OrderBook, Place};
 use utoipa::openapi::Required;
 
 use super::carts::{self, order};
@@ -29,9 +29,6 @@ use super::response::HandlerResult;
 use super::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
 use super::state::HttpState;
 use crate::runtime::Instant;
-
-/// The first version in which an order may have `pay_within_ms` or `reacquire`.
-const PAYMENT_TERMS_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
 
 /// `POST /v1/orders`
 pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -139,10 +136,6 @@ pub(super) async fn prepare(
         };
         state.require_one_home(&format!("An order with {ability}"), instead)?;
     }
-    if order.cart.options.since() >= PAYMENT_TERMS_SINCE {
-        let feature = "an order with `pay_within_ms` or `reacquire`";
-        state.require_schema(feature, PAYMENT_TERMS_SINCE, deadline).await?;
-    }
     require_book(state, &order.cart.name.tenant, deadline).await
 }
 
@@ -153,7 +146,6 @@ pub(super) async fn require_book(
     deadline: Instant,
 ) -> Result<(), HttpError> {
     if !state.gateway.has_book(tenant) {
-        state.require_schema("an order", SchemaVersion::SEVENTH, deadline).await?;
         Box::pin(state.gateway.open_book(tenant, deadline)).await?;
     }
     Ok(())

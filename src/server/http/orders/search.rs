@@ -196,7 +196,7 @@ pub(crate) fn list_doc() -> RouteDoc {
     let reference =
         "The exact `reference` of the order, or of its confirm. Finds filed orders too.";
     let unshipped = "Lists the paid orders of which a line has units `to_ship`, oldest first. \
-                     Follow `next_cursor` until it is absent. Needs `--shop`.";
+                     Follow `next_cursor` until it is absent.";
     // Generated clients pass the parameters by position, so a new one comes last.
     RouteDoc::read("orders", "Lists orders: the newest, by state, by reference, or those to ship")
         .with(query("reference", text(), reference))

@@ -1,6 +1,6 @@
-//! The names that callers choose: the rule of each kind, and the schema version that a name needs.
+//! The names that callers choose, and the rule of each kind.
 //!
-//! A *plain* name is printable ASCII without `/`, which every schema version stores. Any other is
+//! A *plain* name is printable ASCII without `/`. Any other is
 //! *wide*. A plain name passes unchanged, so it keeps its shard and its bucket.
 
 use std::borrow::Cow;

@@ -7,7 +7,7 @@ use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::seats::Section;
 use holdfast_ledger::shop::seats::on_request::OnRequest;
 use holdfast_ledger::shop::seats::plan::*;
-use holdfast_ledger::{Answer, Command, SchemaVersion, SectionReply, SetSection};
+use holdfast_ledger::{Answer, Command, SectionReply, SetSection};
 use utoipa::openapi::Required;
 
 use super::bodies::{SectionBody, SectionList};
@@ -41,13 +41,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let record = section.record;
     // Sending the original plan again must not put returned units back on sale.
     let keeps_blocked = !has_blocked && !record.resale;
-    let since = SchemaVersion::SIXTH;
-    let deadline = call.deadline()?;
-    if !record.on_request.is_empty() {
-        state.require_schema("`on_request`", since, deadline).await?;
-    }
-    // Before that version there is nothing to clear.
-    let clears_on_request = mentions_on_request && state.has_schema(since, deadline).await?;
+    let clears_on_request = mentions_on_request;
     let set = SetSection { name, record, keeps_blocked, if_revision, clears_on_request };
     let command = Command::SetSection(set);
     let (answer, origin) = state.change(call, command).await.map_err(about_the_section)?;

@@ -14,9 +14,6 @@ use crate::node::running::RunningNode;
 use crate::runtime::{self, vital};
 use crate::service::{SURVEY_TIMEOUT, Service};
 
-/// The first version with [`SetAccess`] and [`RecordActions`].
-const ACCESS_COMMANDS_SINCE: SchemaVersion = SchemaVersion::FIFTH;
-
 /// The time between checks of local state, and between surveys without a lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between surveys with a lease.
@@ -89,7 +86,7 @@ async fn write_ledger(access: Arc<AccessControl>, running: Weak<RunningNode>) {
     let mut batch = RecordActions(Vec::new());
     while let Some(service) = service_of(&running) {
         let Some(shard) = service.router.shard(ROSTER_SHARD) else { return };
-        if shard.replica.schema.version() >= ACCESS_COMMANDS_SINCE {
+        if shard.replica.schema.version() >= SchemaVersion::OLDEST_SERVED {
             let has_mode = shard.replica.read().ledger.access().mark().required.is_some();
             if access.is_required() && !has_mode {
                 propose(&service, Command::SetAccess(SetAccess::Found)).await;

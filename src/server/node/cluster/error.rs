@@ -67,8 +67,6 @@ pub(crate) enum BootstrapError {
     // The node itself, on every way in.
     #[error("this node takes no part: {why}")]
     Stopped { why: String },
-    #[error("`node.schema_max` is too low for --shop: remove that key")]
-    SchemaTooLow,
     #[error("cannot record the join: {0}")]
     JoinNotRecorded(io::Error),
     #[error("the identity cannot be stored: {0}")]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::HomeRule;
+use holdfast_ledger::{HomeRule, SchemaVersion};
 
 use super::error::{BootstrapError, NodeOfCluster};
 use super::join;
 use crate::node::controller::{NodeController, NodePhase};
-use crate::node::files::adoption;
+use crate::node::files::{self, adoption};
 use crate::node::limits;
 use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::service::{Adopt, Adopted};
@@ -48,9 +48,6 @@ impl NodeController {
         (offer, rule): (Adopt, HomeRule),
         log_uuid: [u8; 16],
     ) -> Result<Adopted, BootstrapError> {
-        if !limits::supported_schemas(&self.config).has(rule.since()) {
-            return Err(BootstrapError::SchemaTooLow);
-        }
         let disk = Arc::clone(&self.parts.disk);
         let dir = self.dir();
         let identity = Identity {
@@ -67,6 +64,9 @@ impl NodeController {
         let options = limits::log_options(&self.config);
         let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
             .map_err(BootstrapError::LogNotCreated)?;
+        files::SCHEMA
+            .write(disk.as_ref(), dir, &SchemaVersion::OLDEST_SERVED)
+            .map_err(BootstrapError::AdoptionNotRecorded)?;
         identity.create(disk.as_ref(), dir).map_err(BootstrapError::IdentityNotCreated)?;
         adoption::end(disk.as_ref(), dir).map_err(BootstrapError::AdoptionNotRecorded)?;
         let adopted = self.adopted(&identity);

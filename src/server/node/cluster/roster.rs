@@ -147,7 +147,10 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
         if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
             crate::info!(%schema, "the cluster's schema version");
-            if let Err(error) = controller.store(files::SCHEMA, schema).await {
+            let stored = files::read_schema(controller.disk(), controller.dir());
+            if stored.unwrap_or_default() < schema
+                && let Err(error) = controller.store(files::SCHEMA, schema).await
+            {
                 crate::error!(%error, active = %schema, "the schema version could not be stored");
             }
         }

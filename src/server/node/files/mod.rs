@@ -20,9 +20,9 @@ pub(crate) const MEMBERS: RecordFile<Vec<MemberSpec>> = RecordFile::new("members
 pub(crate) const REMOVAL: RecordFile<String> = RecordFile::new("removed", 0x0402, 64 << 10);
 /// The log uuid of a join in progress.
 pub(super) const JOINING: RecordFile<[u8; 16]> = RecordFile::new("joining", 0x0403, 1 << 10);
-/// The cluster's schema version, once it is past the first. It lets an older build refuse to start
-/// before reading data that it could misinterpret.
-pub(super) const SCHEMA: RecordFile<SchemaVersion> = RecordFile::new("schema", 0x0404, 1 << 10);
+/// The schema version that a build must read to start here. It never falls. Without the file, it
+/// is the first.
+pub(crate) const SCHEMA: RecordFile<SchemaVersion> = RecordFile::new("schema", 0x0404, 1 << 10);
 /// The newest committed roster that the node has seen. After a restart, its replica of shard 0 has
 /// an older one until a leader commits, and that leader may need a node of this one.
 pub(super) const ROSTER: RecordFile<Roster> = RecordFile::new("roster", 0x0405, 1 << 20);

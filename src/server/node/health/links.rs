@@ -25,9 +25,9 @@ use crate::routing::{MemberSpec, address_of};
 use crate::runtime::{self, Stopwatch};
 use crate::shard::leadership::{Fitness, LinkSample, PeerReport};
 
-/// The frame kind of a request for a report. The body is empty. Older nodes refuse it.
+/// The frame kind of a request for a report. The body is empty.
 pub(crate) const FITNESS_FRAME: u16 = 37;
-/// The frame kind of a call that is answered with its body. Older nodes refuse it.
+/// The frame kind of a call that is answered with its body.
 pub(crate) const ECHO_FRAME: u16 = 38;
 
 /// The body of an echo, which exceeds Ethernet's 1,500 bytes.
@@ -140,40 +140,32 @@ impl LinkPoll {
 }
 
 /// A measured call.
-struct Echo<'a> {
-    link: &'a Link,
+struct Echo {
     stopwatch: Stopwatch,
     /// `None` once the call has ended.
     pending: Option<Pending>,
 }
 
-impl Echo<'_> {
-    fn send(link: &Link, patience: Duration) -> Echo<'_> {
+impl Echo {
+    fn send(link: &Link, patience: Duration) -> Echo {
         let stopwatch = Stopwatch::start();
         let pending = Some(send(link, ECHO_FRAME, Bytes::from_static(&ECHO), patience));
-        Echo { link, stopwatch, pending }
+        Echo { stopwatch, pending }
     }
 
     /// Returns `None` if the call has failed, or is still unanswered after `patience`.
     async fn round_trip(&mut self, patience: Duration) -> Option<Duration> {
         let answer = wait_for(self.pending.as_mut()?, patience).await?;
         self.pending = None;
-        let has_answered = answer.is_ok() || is_unsupported(self.link, &answer);
-        has_answered.then(|| self.stopwatch.read().waited())
+        answer.is_ok().then(|| self.stopwatch.read().waited())
     }
 }
 
 async fn fetch_report(link: &Link, patience: Duration) -> PeerReport {
     match wait_for(&mut send(link, FITNESS_FRAME, Bytes::new(), patience), patience).await {
-        Some(Ok(body)) => codec::decode(&body).map_or(PeerReport::Unsupported, PeerReport::Given),
-        Some(answer) if is_unsupported(link, &answer) => PeerReport::Unsupported,
+        Some(Ok(body)) => codec::decode(&body).map_or(PeerReport::Missing, PeerReport::Given),
         Some(Err(_)) | None => PeerReport::Missing,
     }
-}
-
-/// Returns whether the member has refused the frame, and not the whole connection.
-fn is_unsupported(link: &Link, answer: &Result<Bytes, PeerError>) -> bool {
-    matches!(answer, Err(PeerError::Refused(_))) && !link.is_down()
 }
 
 fn send(link: &Link, kind: u16, body: Bytes, patience: Duration) -> Pending {

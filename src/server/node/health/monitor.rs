@@ -16,7 +16,6 @@ use std::time::Duration;
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, watch_space};
 use super::full_memory::{MemoryThreshold, watch_memory};
-use super::leases::watch_older_leases;
 use super::links::watch_links;
 use super::witness::watch_witnesses;
 use crate::config::NodeConfig;
@@ -132,8 +131,6 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     }
     let links = watch_links(live.clone(), ms(config.raft.lease_ms()));
     main_thread(Box::pin(vital::task("the link watch", links)));
-    let leases = watch_older_leases(live.clone(), ms(config.raft.lease_ms()));
-    main_thread(Box::pin(vital::task("the lease watch", leases)));
     main_thread(Box::pin(vital::task("the clock watch", watch_clocks(live))));
 }
 

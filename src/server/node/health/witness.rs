@@ -29,7 +29,7 @@ use crate::routing::{MemberSpec, address_of};
 use crate::runtime;
 use crate::service::respond;
 
-/// The frame kind of a [`Testimony`], which is answered by another. Older nodes refuse it.
+/// The frame kind of a [`Testimony`], which is answered by another.
 pub(crate) const WITNESS_FRAME: u16 = 39;
 
 /// The longest wait for the members at a start, which waits as long for their rosters.

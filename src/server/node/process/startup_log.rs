@@ -21,7 +21,7 @@ pub(crate) async fn log_startup(controller: Weak<NodeController>) {
             (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
             (None, None) => {
                 let message = "empty: waiting for `holdfast node add` or `holdfast node replace`, \
-                               or in a new cluster for `holdfast cluster init --shop --nodes \
+                               or in a new cluster for `holdfast cluster init --nodes \
                                URL,URL,URL`";
                 Some(message.to_owned())
             }

@@ -141,12 +141,16 @@ impl Node {
         let _certificates = CertificateWatcher::start(tls.clone())?;
         let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
         let budget = DescriptorBudget::claim(&config, threads)?;
+        // Even the lock would change the directory.
+        if config.node.data_dir.is_dir() {
+            crate::node::schema::check(&config, &RealDisk)?;
+        }
         let data_dir = DataDir::lock(config.node.data_dir.clone())?;
         if data_dir.path().join(RETIRED_FILE).exists() {
             return Err(NodeError::Retired { dir: data_dir.path().to_path_buf() });
         }
-        let ports = HttpPorts::bind(&config)?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let ports = HttpPorts::bind(&config)?;
         if let Err(error) = full_disk::ballast(&config, &disk).restore() {
             crate::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
         }

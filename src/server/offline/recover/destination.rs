@@ -216,7 +216,7 @@ fn names_in(dir: &Path) -> io::Result<Vec<OsString>> {
 fn is_written(name: &OsString) -> bool {
     let name = name.to_str().unwrap_or_default();
     let name = name.trim_suffix(".tmp");
-    ["log", "members", "access", HISTORY_DIR, RESUME_FILE, BOOKS_FILE, UNFINISHED_FILE]
+    ["log", "members", "schema", "access", HISTORY_DIR, RESUME_FILE, BOOKS_FILE, UNFINISHED_FILE]
         .contains(&name)
         || name.strip_prefix("shard-").is_some_and(|number| number.parse::<u16>().is_ok())
 }

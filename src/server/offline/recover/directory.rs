@@ -31,6 +31,7 @@ pub(super) async fn write_new(
     let page_worker = PageWorker::start()?;
     let member = member_of(spec).ok_or_else(|| io::Error::other("a member without a log"))?;
     let leader = LeaderId { term, node: identity.node };
+    files::SCHEMA.write(disk.as_ref(), dir, &ledgers.first().map_or_default(Ledger::schema))?;
     for (shard, ledger) in (0..identity.settings.shards).map(ShardId).zip(ledgers) {
         let pages = dir.join(format!("shard-{shard}"));
         create_private_dir(&pages)?;

@@ -176,6 +176,11 @@ impl std::fmt::Debug for ClusterRecovery {
 }
 
 impl ClusterRecovery {
+    /// Returns the note about data that is upgraded, so that it can sell.
+    pub fn upgrade_note(&self) -> Option<&str> {
+        self.found.upgrade.as_deref()
+    }
+
     /// Reads the directories and reconstructs every shard, writing only temporary copies in
     /// `scratch`. With `damaged_logs`, a damaged log is read up to the damage.
     ///
@@ -245,8 +250,9 @@ impl ClusterRecovery {
     ) -> Result<ClusterRecovery, RecoverError> {
         old.term = shards.iter().map(|shard| shard.leader.term).fold(old.term, u64::max);
         let window = SalesWindow::of(&ledgers, &shards, old.complete_until);
-        let found = reconcile_shards(&mut ledgers, options, &old.volumes).map_err(refusal)?;
+        // An upgrade raises the revision, also of a roster that has never listed the founders.
         let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
+        let found = reconcile_shards(&mut ledgers, options, &old.volumes).map_err(refusal)?;
         let members: BTreeSet<NodeId> = old.members.iter().map(|member| member.node).collect_tree();
         let given: Vec<NodeId> = old.sources.iter().map(|source| source.identity.node).collect();
         // Node ids are not reused even across clusters, to avoid confusion.

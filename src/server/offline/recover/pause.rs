@@ -10,7 +10,7 @@ use holdfast_client::collect::CollectTree;
 use holdfast_ledger::{
     Answer, Batch, Command, CopyAnswered, Delete, Destination, Duty, Found, Homes, ItemCursor,
     ItemName, ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal,
-    Rule, SetMode, SetOrderBook, ShardId,
+    SetMode, SetOrderBook, ShardId,
 };
 
 use super::ItemWarning;
@@ -63,20 +63,17 @@ pub(super) fn pause_all(
 /// Call this after the lost numbers are set aside, so that a new book takes none of them.
 pub(super) fn pause_order_books(ledgers: &mut [Ledger], tenants: &BTreeSet<String>) {
     for tenant in tenants {
-        if let Some(home) = open_book(ledgers, tenant) {
-            let name = OrderBook::of(tenant).owned();
-            apply_command(ledgers, home, Command::SetMode(SetMode { name, mode: Mode::Paused }));
-        }
+        let home = open_book(ledgers, tenant);
+        let name = OrderBook::of(tenant).owned();
+        apply_command(ledgers, home, Command::SetMode(SetMode { name, mode: Mode::Paused }));
     }
 }
 
-/// Creates a tenant's book if it is missing, and returns its shard. Returns `None` if the rules of
-/// that shard are older than orders.
-pub(super) fn open_book(ledgers: &mut [Ledger], tenant: &str) -> Option<ShardId> {
+/// Creates a tenant's book if it is missing, and returns its shard.
+pub(super) fn open_book(ledgers: &mut [Ledger], tenant: &str) -> ShardId {
     let home = Homes::among(ledgers).of(OrderBook::of(tenant));
-    ledgers.get(usize::from(home.0)).filter(|it| it.follows(Rule::TenantHasOrderBook))?;
     apply_command(ledgers, home, Command::SetOrderBook(SetOrderBook::open(tenant)));
-    Some(home)
+    home
 }
 
 /// Closes every item for good, in every copy that its home shard can reach. The other copies are

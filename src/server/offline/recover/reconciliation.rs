@@ -60,6 +60,7 @@ pub(super) struct Reconciliation {
     pub(super) sales: SalesReport,
     /// Whether [`set_lost_ids_aside`] has run.
     pub(super) has_own_ids: bool,
+    pub(super) upgrade: Option<String>,
 }
 
 /// Brings `ledgers`, which is indexed by shard, into agreement and pauses every item.
@@ -73,6 +74,7 @@ pub(super) fn reconcile_shards(
     volumes: &OfflineVolumes,
 ) -> Result<Reconciliation, String> {
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
+    let upgrade = roster::describe_upgrade(ledgers);
     roster::restore_schema(ledgers)?;
     repeat_lost_moves(ledgers);
     let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
@@ -115,7 +117,7 @@ pub(super) fn reconcile_shards(
     if has_own_ids {
         pause::pause_order_books(ledgers, &tenants);
     }
-    Ok(Reconciliation { paused, tenants, doubts, broken_carts, sales, has_own_ids })
+    Ok(Reconciliation { paused, tenants, doubts, broken_carts, sales, has_own_ids, upgrade })
 }
 
 /// Gives the new cluster hold ids, item numbers and revisions of its own. They depend on the moment

@@ -18,10 +18,9 @@ use serde::Serialize;
 use super::pause::apply_command;
 use super::{
     ClusterRecovery, OldCluster, RecoverError, RecoveredShard, RecoveryOptions, Voters, refusal,
-    roster,
 };
 
-/// The least number of shards that a regroup gives unasked: that of a founding with `--shop`.
+/// The least number of shards that a regroup gives unasked: that of a new cluster.
 const SHARDS_USUAL: u16 = 4;
 
 /// The changes that a regroup would make.
@@ -131,11 +130,10 @@ fn require_no_volumes(ledgers: &[Ledger]) -> Result<(), RecoverError> {
 
 /// Upgrades and regroups reconciled ledgers, and turns their history on.
 fn regrouped(
-    mut ledgers: Vec<Ledger>,
+    ledgers: Vec<Ledger>,
     plan: &RegroupPlan,
     progress: &dyn Fn(usize, usize),
 ) -> Result<Vec<Ledger>, String> {
-    roster::raise_schema(&mut ledgers, HomeRule::Tenant.since())?;
     let mut ledgers = regroup_ledgers(ledgers, plan.shards, progress)?;
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
     let change = LimitChange { history_ms: Some(plan.history_ms), ..LimitChange::default() };

@@ -13,23 +13,27 @@ use crate::membership::voter_seat;
 use crate::raft::EntryBuilder;
 use crate::routing::MemberSpec;
 
-/// The first version to whose rules a recovery switches every shard, by an empty entry.
-const RULES_RAISED_SINCE: SchemaVersion = SchemaVersion::SEVENTH;
+/// Tells the operator what [`restore_schema`] will do to data that is too old to sell from.
+pub(super) fn describe_upgrade(ledgers: &[Ledger]) -> Option<String> {
+    let oldest = SchemaVersion::OLDEST_SERVED;
+    let active = ledgers.iter().map(|it| it.schema().max(it.rules_version())).max()?;
+    if active >= oldest {
+        return None;
+    }
+    let grace = ledgers.iter().find_map(|it| it.grace_warning(it.keeps_tenants_whole()));
+    let grace = grace.map_or_default(|warning| format!(" {warning}."));
+    Some(format!("Its schema version rises from {active} to {oldest}.{grace}"))
+}
 
-/// Repeats an upgrade that shard 0 has lost, if another shard has entries of version 6 or later.
-/// That shard's records need the commands of its version, and no older build reads them. From
-/// version 7 on, the other shards then get the same rules, so that each can take a deficit.
+/// Raises every shard to the newest version in which any has an entry, because shard 0 may have
+/// lost that upgrade. Older data rises to the version from which a node sells.
 ///
 /// # Errors
 ///
 /// A message if the ledger refuses the upgrade.
 pub(super) fn restore_schema(ledgers: &mut [Ledger]) -> Result<(), String> {
     let written = ledgers.iter().map(Ledger::rules_version).max().unwrap_or_default();
-    raise_schema(ledgers, written)
-}
-
-/// As [`restore_schema`], to a given version.
-pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Result<(), String> {
+    let written = written.max(SchemaVersion::OLDEST_SERVED);
     while let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0))
         && ledger.schema() < written
     {
@@ -44,7 +48,7 @@ pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Re
         }
     }
     let schema = ledgers.get(usize::from(ROSTER_SHARD.0)).map_or_default(Ledger::schema);
-    let is_behind = |it: &&mut Ledger| schema >= RULES_RAISED_SINCE && it.rules_version() < schema;
+    let is_behind = |it: &&mut Ledger| it.rules_version() < schema;
     for ledger in ledgers.iter_mut().filter(is_behind) {
         let entry = EntryBuilder::new(usize::MAX, schema).finish(ledger.now());
         let entry = entry.decode().expect("this build reads its own entries");

@@ -8,22 +8,20 @@
 //! A voter may restart with other timers. Its lease is therefore the shortest of all connections
 //! over which a fresh acknowledgement can have come: the open ones, and those that closed within
 //! this node's lease. If it restarts with a shorter lease, it waits out the earlier one.
-//! `node/health/leases.rs` does that, and asks older nodes, which refuse the question, another way.
+//! `node/health/leases.rs` does that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_client::collect::CollectTree;
 use holdfast_ledger::NodeId;
 use holdfast_ledger::format::codec;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::kind;
-use crate::config::RaftSection;
 use crate::peer::Greeting;
 use crate::raft::group::Group;
 use crate::runtime::{self, Instant, suspend};
@@ -35,36 +33,19 @@ const HEARTBEAT_MIN: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub(crate) struct MemberLeases {
     own: Duration,
-    /// Whether `state` has a connection. Every answer from memory reads this.
+    /// Whether `connections` has one. Every answer from memory reads this.
     may_differ: AtomicBool,
-    state: Mutex<LeasesState>,
+    /// The connections whose lease is shorter than this node's.
+    connections: Mutex<Vec<Connection>>,
     noted: Notify,
-}
-
-#[derive(Debug, Default)]
-struct LeasesState {
-    /// The connections whose lease is shorter than this node's, or unknown.
-    connections: Vec<Connection>,
-    /// The leases that older nodes have reported.
-    reported: BTreeMap<NodeId, Duration>,
 }
 
 #[derive(Debug)]
 struct Connection {
     member: NodeId,
-    /// `None` for an older node.
-    lease: Option<Duration>,
+    lease: Duration,
     alive: Weak<()>,
     closed_at: Option<Instant>,
-}
-
-impl LeasesState {
-    /// Until an older node has reported, it counts as one with the default timers.
-    fn lease_over(&self, connection: &Connection) -> Duration {
-        let reported = self.reported.get(&connection.member).copied();
-        let default = || Duration::from_millis(RaftSection::default().lease_ms());
-        connection.lease.or(reported).unwrap_or_else(default)
-    }
 }
 
 impl Greeting for MemberLeases {
@@ -74,12 +55,12 @@ impl Greeting for MemberLeases {
 
     fn note_answer(&self, member: NodeId, answer: Option<Bytes>, alive: Weak<()>) {
         let lease_ms = answer.and_then(|body| codec::decode::<u64>(&body).ok());
-        let lease = lease_ms.map(|ms| Duration::from_millis(ms.max(1)));
-        if lease.is_some_and(|lease| lease >= self.own) {
+        let lease = lease_ms.map_or(self.own, |ms| Duration::from_millis(ms.max(1)));
+        if lease >= self.own {
             return;
         }
-        let mut state = self.state.lock();
-        state.connections.push(Connection { member, lease, alive, closed_at: None });
+        let mut connections = self.connections.lock();
+        connections.push(Connection { member, lease, alive, closed_at: None });
         self.may_differ.store(true, Ordering::Release);
         self.noted.notify_one();
     }
@@ -90,20 +71,9 @@ impl MemberLeases {
         MemberLeases {
             own,
             may_differ: AtomicBool::new(false),
-            state: Mutex::default(),
+            connections: Mutex::default(),
             noted: Notify::new(),
         }
-    }
-
-    /// Returns the connected members that did not name their lease.
-    pub(crate) fn older_members(&self) -> BTreeSet<NodeId> {
-        let state = self.state.lock();
-        state.connections.iter().filter(|it| it.lease.is_none()).map(|it| it.member).collect_tree()
-    }
-
-    /// Records the lease of one of the [`MemberLeases::older_members`].
-    pub(crate) fn note_report(&self, member: NodeId, lease: Duration) {
-        self.state.lock().reported.insert(member, lease);
     }
 
     pub(crate) fn may_differ(&self) -> bool {
@@ -112,9 +82,9 @@ impl MemberLeases {
 
     /// Returns the shortest lease of this node and the members that `is_meant`.
     fn shortest(&self, is_meant: impl Fn(NodeId) -> bool) -> Duration {
-        let state = self.state.lock();
-        let meant = state.connections.iter().filter(|it| is_meant(it.member));
-        meant.map(|it| state.lease_over(it)).fold(self.own, Duration::min)
+        let connections = self.connections.lock();
+        let meant = connections.iter().filter(|it| is_meant(it.member));
+        meant.map(|it| it.lease).fold(self.own, Duration::min)
     }
 
     /// Returns the send time of an acknowledgement as this node's timers must see it.
@@ -143,12 +113,12 @@ impl MemberLeases {
 
     /// Forgets the connections whose acknowledgements are all stale.
     fn forget_closed(&self, now: Instant) {
-        let mut state = self.state.lock();
-        state.connections.retain_mut(|connection| {
+        let mut connections = self.connections.lock();
+        connections.retain_mut(|connection| {
             let is_open = connection.alive.strong_count() > 0;
             is_open || now < *connection.closed_at.get_or_insert(now) + self.own
         });
-        self.may_differ.store(!state.connections.is_empty(), Ordering::Release);
+        self.may_differ.store(!connections.is_empty(), Ordering::Release);
     }
 }
 
@@ -237,15 +207,5 @@ mod tests {
             assert_eq!(lease_after(800_000), ms(4_000));
             assert!(!leases.may_differ());
         });
-    }
-
-    #[test]
-    fn older_member_has_the_default_lease_until_it_reports_its_own() {
-        let leases = MemberLeases::new(ms(4_000));
-        let _older = connect(&leases, 2, None);
-        assert_eq!(leases.older_members(), BTreeSet::from([NodeId(2)]));
-        assert_eq!(leases.shortest(|_| true), ms(400));
-        leases.note_report(NodeId(2), ms(3_000));
-        assert_eq!(leases.shortest(|_| true), ms(3_000));
     }
 }

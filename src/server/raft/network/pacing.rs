@@ -85,7 +85,7 @@ impl Group {
             if let Some(link) = leader.and_then(|leader| self.control_link(leader))
                 && let Ok(body) = codec::encode(&own)
             {
-                // After a failure, or the refusal of an older build, the hold ends by its timer.
+                // After a failure, the hold ends by its timer.
                 link.send(kind::RELEASE, body.into(), runtime::now() + RELEASE_TIMEOUT).await.ok();
             }
         }

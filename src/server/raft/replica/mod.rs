@@ -26,8 +26,8 @@ use std::time::Duration;
 use holdfast_ledger::format::payload::Unpacked;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
-    Answer, Command, Commands, Ledger, LogIndex, Rule, SchemaRange, SchemaVersion, Settings,
-    ShardId, Turn, UnixMs,
+    Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
+    Turn, UnixMs,
 };
 use openraft::type_config::alias::StoredMembershipOf;
 use parking_lot::{Mutex, RecursiveRwLockReadGuard, RecursiveRwLockWriteGuard};
@@ -232,9 +232,6 @@ impl Replica {
             return true;
         }
         if !answer.shows_waiting_order() {
-            return false;
-        }
-        if !state.ledger.follows(Rule::ExpiredOrderCanBeRenewed) {
             return false;
         }
         let is_old = |now: UnixMs| now.0 > state.ledger.now().0 + WAITING_ORDER_LAG_MS_MAX;

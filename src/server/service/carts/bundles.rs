@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
 use holdfast_ledger::{
-    Answer, HoldView, ItemName, ItemRef, Ledger, NameRef, Place, Query, Refusal, RegionInfo, Rule,
+    Answer, HoldView, ItemName, ItemRef, Ledger, NameRef, Place, Query, Refusal, RegionInfo,
 };
 
 use super::{CartError, StepOrigins, pause};
@@ -50,8 +50,7 @@ impl Gateway {
         let read = |home: &Ledger| {
             open().map(|region| home.region_for_part(part, &region.name)).collect_tree()
         };
-        if self.parts_take_regions()
-            && open().next().is_some()
+        if open().next().is_some()
             && let Some(regions) = self.read_local(self.home_of(part), read)
         {
             return regions;
@@ -89,19 +88,13 @@ impl Gateway {
         }
     }
 
-    fn parts_take_regions(&self) -> bool {
-        self.node.schema() >= Rule::PartTakesRegionOfLine.since()
-    }
-
     fn name_part_regions(&self, order: &mut CartOrder) {
-        if self.parts_take_regions() {
-            order.name_part_regions(|name, read| self.read_local(self.home_of(name), read)?);
-        }
+        order.name_part_regions(|name, read| self.read_local(self.home_of(name), read)?);
     }
 
     /// Waits for the replicas that lack an item of a cart with parts. They cannot tell its regions.
     async fn catch_up_on_unknown_items(&self, order: &CartOrder, deadline: Instant) {
-        if !order.lines.iter().any(Place::is_part) || !self.parts_take_regions() {
+        if !order.lines.iter().any(Place::is_part) {
             return;
         }
         for (_, Place { name, .. }) in order.parts() {

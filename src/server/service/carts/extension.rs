@@ -9,17 +9,13 @@ use std::collections::BTreeSet;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::LineRef;
 use holdfast_ledger::{
-    Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Query, SchemaVersion,
-    ShardId,
+    Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Query, ShardId,
 };
 
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant, time_between};
 use crate::service::gateway::{Gateway, Origin};
 use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
-
-/// The first version with carts.
-const CARTS_SINCE: SchemaVersion = SchemaVersion::FIFTH;
 
 /// A line that keeps its cart from being extended.
 #[derive(Debug)]
@@ -52,7 +48,7 @@ impl Gateway {
         let home = self.node.homes().of_item(&extend.tenant, extend.hold.home);
         let is_cart = is_cart_on(home)?
             .or_else(|| self.node.shards().into_iter().find_map(|shard| is_cart_on(shard)?));
-        if is_cart == Some(false) || self.node.schema() < CARTS_SINCE {
+        if is_cart == Some(false) {
             return None;
         }
         Some(extend)

@@ -10,7 +10,7 @@ use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::{Answer, Ledger, Place, Refusal};
 
 use super::survey::would_grant;
-use super::whole::{READY_CARTS_SINCE, may_be_split};
+use super::whole::may_be_split;
 use super::{CartDecision, RefusedLine};
 use crate::runtime::Instant;
 use crate::service::gateway::{Gateway, Origin};
@@ -85,9 +85,6 @@ impl Gateway {
         }
         // Only a line's leader counts the buyer's attempts.
         if self.access.limits_attempts(&order.cart.name.tenant) {
-            return false;
-        }
-        if self.node.schema() < READY_CARTS_SINCE {
             return false;
         }
         if self.read_local(finding.home, Ledger::is_recovered) == Some(false) {

@@ -4,7 +4,7 @@
 //! first. The ready orders of a batch travel together.
 
 use holdfast_ledger::shop::cart::{CartOrder, CartOutcome};
-use holdfast_ledger::{Answer, Ledger, Refusal, SchemaVersion};
+use holdfast_ledger::{Answer, Ledger, Refusal};
 
 use super::bundles::is_provisional;
 use super::{CartError, StepOrigins};
@@ -13,9 +13,6 @@ use crate::runtime::Instant;
 use crate::service::gateway::{FailedReply, Gateway, Origin};
 use crate::shard::{Consistency, Outcome, Reply, Statement};
 
-/// The first version in which a cart is sent as it was requested, before it is expanded.
-pub(super) const READY_CARTS_SINCE: SchemaVersion = SchemaVersion::EIGHTH;
-
 /// The result of a cart's one command, or `None` if the cart needs the steps.
 type WholeResult = Result<Option<(CartOutcome, StepOrigins)>, CartError>;
 
@@ -23,9 +20,6 @@ impl Gateway {
     /// Returns whether a cart can be sent as it was requested.
     pub(crate) fn is_ready(&self, order: &CartOrder) -> bool {
         if order.cart.options.paid || order.sole_command_for().is_some() {
-            return false;
-        }
-        if self.node.schema() < READY_CARTS_SINCE {
             return false;
         }
         let is_ready =
@@ -65,7 +59,7 @@ impl Gateway {
             return Ok(Some((CartOutcome::Known(sale), StepOrigins::Steps(Vec::new()))));
         }
         let reply = self.send_whole(order, deadline).await;
-        read_reply(order, reply, has_no_steps)
+        read_reply(order, reply)
     }
 }
 
@@ -81,18 +75,14 @@ fn statement_of(order: &CartOrder) -> Statement {
 
 /// Reads the reply to a ready cart. Returns `None` if the cart needs another attempt.
 pub(super) fn read_ready(order: &mut CartOrder, reply: Reply) -> WholeResult {
-    Ok(read_reply(order, reply, false)?.filter(|(outcome, _)| !is_provisional(order, outcome)))
+    Ok(read_reply(order, reply)?.filter(|(outcome, _)| !is_provisional(order, outcome)))
 }
 
 /// Reads the reply to a cart's one command. Returns `None` if the cart must take the steps instead.
-fn read_reply(order: &mut CartOrder, reply: Reply, has_no_steps: bool) -> WholeResult {
+fn read_reply(order: &mut CartOrder, reply: Reply) -> WholeResult {
     let origins = StepOrigins::Whole(Origin::of(&reply));
     let Outcome::Answered(answer) = reply.outcome else {
-        // A new leader may not have heard of the upgrade yet.
-        let may_be_too_new = matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported);
-        if has_no_steps || !may_be_too_new {
-            FailedReply::check(reply)?;
-        }
+        FailedReply::check(reply)?;
         return Ok(None);
     };
     if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {

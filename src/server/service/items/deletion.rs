@@ -9,7 +9,7 @@ use super::{ItemError, ItemSteps};
 use crate::service::gateway::Origin;
 
 impl ItemSteps<'_> {
-    /// Deletes an item if it has `revision`. Needs `SchemaVersion::DELETE_AT_REVISION`.
+    /// Deletes an item if it has `revision`.
     pub(crate) async fn delete_at_revision(
         &self,
         name: ItemName,
@@ -18,20 +18,8 @@ impl ItemSteps<'_> {
         self.run_deletion(Command::DeleteAtRevision(DeleteAtRevision { name, revision })).await
     }
 
-    /// Deletes an item under any schema version. An older one cannot carry `if_revision` in the
-    /// entry, so the condition is checked just before.
-    pub(crate) async fn delete(
-        &self,
-        name: ItemName,
-        if_revision: Option<u64>,
-    ) -> Result<(ItemNumber, Origin), ItemError> {
-        if let Some(revision) = if_revision {
-            let item = self.read_existing(&name).await?;
-            if item.revision != revision {
-                let mismatch = Refusal::RevisionMismatch { revision: item.revision };
-                return Err(ItemError::Refused(Box::new(mismatch), Origin::default()));
-            }
-        }
+    /// Deletes an item, whatever its revision.
+    pub(crate) async fn delete(&self, name: ItemName) -> Result<(ItemNumber, Origin), ItemError> {
         match self.propose(Command::Retire(Retire { name: name.clone() })).await? {
             (Answer::Retired { item }, origin) => return Ok((item, origin)),
             // An item of several buckets is deleted in steps.

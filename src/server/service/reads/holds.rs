@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{
     BucketId, CountMismatch, Extend, HoldListing, HoldView, ItemNumber, KeyScope, KeyUse, Ledger,
-    NameRef, Recount, Rule, ScopeRef, ShardId,
+    NameRef, Recount, ScopeRef, ShardId,
 };
 
 use super::pace::ReadPace;
@@ -51,11 +51,6 @@ impl Gateway {
             self.read_local(shard, |ledger| ledger.recount_step(name, from).unwrap_or_default())
         };
         recount_in_steps(read_step, deadline).await
-    }
-
-    /// Returns whether an item's ledger takes `"k"` and `k` for one key.
-    pub(crate) fn matches_both_spellings(&self, name: NameRef<'_>) -> bool {
-        self.read_local(self.home_of(name), |it| it.follows(Rule::QuotedKeyIsSameKey)) == Some(true)
     }
 
     /// Returns whether this node's replicas have a record of a placing key.

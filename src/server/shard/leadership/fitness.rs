@@ -52,8 +52,6 @@ impl FitnessReport {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum PeerReport {
     Given(FitnessReport),
-    /// The member's release has no reports.
-    Unsupported,
     #[default]
     Missing,
 }
@@ -62,7 +60,7 @@ impl PeerReport {
     pub(super) fn given(&self) -> Option<&FitnessReport> {
         match self {
             PeerReport::Given(report) => Some(report),
-            PeerReport::Unsupported | PeerReport::Missing => None,
+            PeerReport::Missing => None,
         }
     }
 }
@@ -278,7 +276,6 @@ impl Fitness {
                     !report.is_on_probation && report.good_links.contains_key(&all.own);
                 could_lead.then(|| report.disk_delay())
             }
-            PeerReport::Unsupported => Some(Duration::ZERO),
             PeerReport::Missing => None,
         };
         let reached = all.links.values().filter(|link| link.worst().is_some());

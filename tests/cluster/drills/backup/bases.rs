@@ -74,7 +74,7 @@ impl SlowBase {
 
 #[tokio::test]
 async fn base_that_outlasts_many_checkpoints_succeeds_and_excludes_a_second() {
-    let fleet = large_node(Plan::new(1, 2).set("checkpoint.interval_ms", 500)).await;
+    let fleet = large_node(Plan::new(1, 2).by_item().set("checkpoint.interval_ms", 500)).await;
     let mut base = SlowBase::begin(&fleet).await;
     let second = Job::start(&fleet, "backup --to second --timeout-ms 1000");
     let (began, mut sold) = (Instant::now(), 0);
@@ -108,7 +108,7 @@ fn has_unfinished(fleet: &Fleet, dir: &str) -> bool {
 
 #[tokio::test]
 async fn kill_or_full_disk_during_a_base_leaves_the_earlier_files_whole() {
-    let mut fleet = large_node(Plan::new(1, 2)).await;
+    let mut fleet = large_node(Plan::new(1, 2).by_item()).await;
     sell(&fleet, "gig", json!({"quantity": 7})).await;
     exits(&fleet, "backup --to backup", 0);
     // A base that finishes before the kill is one more earlier file.
@@ -241,7 +241,7 @@ async fn node_without_room_for_the_copy_of_a_checkpoint_refuses_a_base() {
 
 #[tokio::test]
 async fn learner_gives_a_current_base_and_a_node_without_quorum_one_that_says_so() {
-    let mut fleet = Fleet::start(Plan::new(2, 2).spares(1)).await;
+    let mut fleet = Fleet::start(Plan::new(2, 2).by_item().spares(1)).await;
     fleet.put_item("gig", &json!({"total": 100, "buckets": 2})).await;
     let invited = report_of(&fleet, "node add --learner --no-wait", 0);
     fleet.join(3, 1, invited["token"].as_str().expect("a token")).await;

@@ -13,7 +13,7 @@ const COPY: usize = 2;
 #[tokio::test]
 async fn closed_copy_shows_a_deleted_item_sells_nothing_and_sends_no_webhook() {
     let receiver = Receiver::start().await;
-    let plan = Plan::new(1, 2).spares(1).set("events.webhook_origins", &receiver.url);
+    let plan = Plan::new(1, 2).by_item().spares(1).set("events.webhook_origins", &receiver.url);
     let mut fleet = Fleet::start(plan).await;
     fleet.put_item("gig", &json!({"total": 100, "buckets": 2})).await;
     fleet.put_units("shirt", 10).await;

@@ -45,7 +45,7 @@ fn sold_in(report: &serde_json::Value) -> u64 {
 
 #[tokio::test]
 async fn damaged_backup_is_named_and_is_restored_only_up_to_the_damage() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     fleet.put_item("gig", &json!({"total": 1_000, "buckets": 2})).await;
     sell(&fleet, "gig", json!({"quantity": 1})).await;
     checkpoint(&fleet, 2).await;

@@ -234,7 +234,7 @@ async fn sale_with_disaster(fleet: &mut Fleet) -> Shop {
 
 #[tokio::test]
 async fn no_unit_has_two_buyers_after_a_restore_or_a_recovery_with_the_paid_sales() {
-    let mut fleet = Fleet::start(Plan::new(3, 3).spares(1)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 3).by_item().spares(1)).await;
     let before = Box::pin(sale_with_disaster(&mut fleet)).await;
     fs::write(fleet.dir().join("paid.csv"), before.sales_file()).expect("written");
     for (dir, source) in [

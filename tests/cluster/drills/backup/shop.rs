@@ -25,7 +25,7 @@ async fn only_sale(fleet: &Fleet, item: &str, buyer: &str) -> Value {
 
 #[tokio::test]
 async fn stock_keeping_survives_a_restore_and_then_a_recovery() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     Box::pin(add_records(&fleet, 0)).await;
     let reads = note_reads(&fleet, 1, false).await;
     exits(&fleet, "backup --to backup", 0);
@@ -58,7 +58,7 @@ async fn stock_keeping_survives_a_restore_and_then_a_recovery() {
 
 #[tokio::test]
 async fn paid_sales_are_recorded_with_their_replacements_and_shipments_and_beyond_a_shelf() {
-    let mut fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     for (item, total) in [("gig", 3), ("mug", 3), ("day", 9)] {
         fleet.put_units(item, total).await;
     }

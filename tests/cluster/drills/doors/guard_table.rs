@@ -3,9 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Difference::{Absent, Allowed, Forbidden};
-use super::door::{
-    CARTS, CHANGES, ITEM_IN_PATH, KEY_IN_HEADER, REACQUIRES, SPARE, WAITS, Way, all_but,
-};
+use super::door::{CARTS, CHANGES, ITEM_IN_PATH, KEY_IN_HEADER, REACQUIRES, WAITS, Way};
 use super::guards::{BODY_BYTES_MAX, Guard};
 use super::shop::Step::{Buy, Define, Replace, Send, Take, TakeRest};
 use super::shop::{Shop, Step};
@@ -265,31 +263,5 @@ pub(super) async fn draws(shop: &mut Shop) -> Vec<Guard> {
             .rule(Step::draw(2200))
             .rule(Step::draw(2000))
             .allows(json!({"item": "usual"})),
-    ]
-}
-
-pub(super) fn schema_version_3() -> Vec<Guard> {
-    let refusal = || because(409, "cluster-refused", "schema-version");
-    let row = |name, forbidden| {
-        let why = "older.md: carts and waits need version 5";
-        Guard::new(name, refusal())
-            .on(SPARE)
-            .forbids(forbidden)
-            .except(CARTS, Allowed(refusal()), why)
-            .except(WAITS, Allowed(refusal()), why)
-            .except(&[Way::LateOrder], Absent, "older.md: orders need version 7")
-            .except(CHANGES, Absent, "a change needs an order")
-    };
-    let placing = |name, forbidden| row(name, forbidden).except(REACQUIRES, Absent, NO_SUCH_FIELD);
-    vec![
-        row("wide key", json!({"key": "a/b"})),
-        placing("wide buyer", json!({"buyer": "zoë"})),
-        placing("wide item", json!({"item": "a/b"})),
-        placing("named units", json!({"units": ["s.A.1"]})),
-        row("named units of a confirm", json!({"confirm": {"units": ["s.A.1"]}})).except(
-            &all_but(REACQUIRES),
-            Absent,
-            "only a reacquire is a confirm",
-        ),
     ]
 }

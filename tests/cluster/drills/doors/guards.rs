@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use super::door::{CHANGES, Door, REACQUIRES, Way};
 use super::shop::{Shop, Step};
 use super::{Cell, Difference, Expectation, agrees, guard_table, problem};
-use crate::access::{self, OPERATOR};
 use crate::harness::{Plan, SOON, wait_for};
 
 /// The limit on the size of a body in these tests.
@@ -196,15 +195,4 @@ async fn rules_of_a_request_refuse_alike_at_every_door() {
     guards.extend(guard_table::values());
     guards.extend(guard_table::names());
     check_all(shop, guards).await;
-}
-
-#[tokio::test]
-async fn old_schema_version_refuses_alike_at_every_door() {
-    let [plan, _] = Shop::plans();
-    let mut fleet = access::prepare(plan.set("node.schema_max", 3));
-    fleet.unite().await;
-    let mut shop = Shop::of(fleet, OPERATOR.to_owned()).await;
-    shop.open_tenant("shop").await;
-    shop.apply(super::door::SPARE, &[Step::Take(json!({}))]).await;
-    check_all(shop, guard_table::schema_version_3()).await;
 }

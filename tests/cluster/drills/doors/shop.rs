@@ -83,7 +83,7 @@ impl Shop {
     pub(super) fn plans() -> [Plan; 2] {
         let home = |shards| Homes { shards, rule: HomeRule::Tenant }.of_tenant("shop");
         let shards = (2..9).find(|it| home(*it) != Some(ShardId(0))).expect("some number");
-        let shop = Plan::new(NODES, shards).shop().set("stock.transit_percent_max", 100);
+        let shop = Plan::new(NODES, shards).set("stock.transit_percent_max", 100);
         [Plan::new(NODES, 1), shop].map(|plan| {
             plan.calm().set("raft.heartbeat_ms", 500).set("raft.prefer_every_ms", 86_400_000)
         })

@@ -84,7 +84,7 @@ fn survives(fleet: &Fleet, line: &str, endings: &[&str]) {
 }
 
 async fn shop() -> Fleet {
-    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let fleet = Fleet::start(Plan::new(1, 2).by_item()).await;
     fleet.put_units("mug", 10).await;
     for buyer in ["ann", "bob"] {
         sell(&fleet, "mug", json!({"quantity": 1, "buyer": buyer})).await;

@@ -119,7 +119,12 @@ pub(crate) struct Year {
 impl Year {
     /// Starts a cluster and creates `goods`. Returns `None` without libfaketime.
     pub(crate) async fn open(plan: Plan, goods: &[Good]) -> Option<Box<Year>> {
-        let (shards, mut fleet) = (plan.shards, Fleet::prepare(plan));
+        Year::on(Fleet::prepare(plan), goods).await
+    }
+
+    /// As [`Year::open`], on nodes that were prepared.
+    pub(crate) async fn on(mut fleet: Fleet, goods: &[Good]) -> Option<Box<Year>> {
+        let shards = fleet.plan.shards;
         let clock = Clock::new(fleet.dir().join("clock"))?;
         fleet.ids().for_each(|id| clock.drive(&mut fleet, id));
         fleet.unite().await;

@@ -58,7 +58,7 @@ impl BatchOperation {
         }
     }
 
-    /// Encodes a placement. An older node refuses a cart in a batch, and it is then sent alone.
+    /// Encodes a placement.
     pub(in crate::client) fn place(call: PlaceCall<'_>, body: &[u8]) -> Self {
         let verb = if call.item.is_some() { "place" } else { "order" };
         let plain = BatchOperation::encode(verb, call.item, Some(call.key), body);

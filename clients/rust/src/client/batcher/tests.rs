@@ -235,7 +235,7 @@ async fn carts_share_a_batch_of_their_own_and_a_refused_line_is_not_repeated() {
     let (_, carts) =
         tokio::join!(place_all(&client, &["a", "b"]), join_all(["c", "line", "bad"].map(order)));
     assert_eq!(node.keys_sent_to(BATCH), [&["a", "b"][..], &["c", "line", "bad"]]);
-    assert_eq!(node.keys_sent_to("/holds"), [["bad"]], "as an older node would refuse it");
+    assert_eq!(node.keys_sent_to("/holds"), [["bad"]]);
     assert!(matches!(&carts[0], Ok(hold) if hold.id == "c"));
     assert!(matches!(&carts[1], Err(CallError::Refused(why)) if why.members["line"] == 0));
 }

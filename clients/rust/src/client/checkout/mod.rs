@@ -261,13 +261,8 @@ impl Client {
     ) -> Result<CheckoutStep, CallError> {
         let key = format!("{id}-release");
         let is_final = !checkout.is_order();
-        let release = |is_final| {
-            self.run_change(id, ChangeCall::of_last_release(is_final, &key), self.deadline())
-        };
-        let mut released = release(is_final).await;
-        if is_final && released.as_ref().is_err_and(|error| lacks(error, "final")) {
-            released = release(false).await;
-        }
+        let release = ChangeCall::of_last_release(is_final, &key);
+        let released = self.run_change(id, release, self.deadline()).await;
         let hold = match released.and_then(RawHold::into_reservation) {
             Ok(hold) => hold,
             Err(error) => match (slug(&error), own_hold(&error)) {
@@ -326,10 +321,6 @@ fn refusal(error: &CallError) -> Option<&Problem> {
 
 fn slug(error: &CallError) -> Option<&str> {
     refusal(error).map(|problem| problem.slug.as_str())
-}
-
-fn lacks(error: &CallError, member: &str) -> bool {
-    refusal(error).is_some_and(|problem| problem.lacks(member))
 }
 
 /// Returns the key's hold. Other refusals can show the hold in `replaces` or `returns`.

@@ -1,14 +1,13 @@
 //! The checkout's placement, which also finds how far earlier runs came.
 //!
-//! An outage, a pause or an older node never costs a repeated checkout its key: only a lasting
+//! An outage or a pause never costs a repeated checkout its key: only a lasting
 //! refusal leads to the void.
 
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{
-    Checkout, CheckoutCause, CheckoutOutcome, CheckoutStep, lacks, own_hold, pending, refusal,
-    slug, sold,
+    Checkout, CheckoutCause, CheckoutOutcome, CheckoutStep, own_hold, pending, refusal, slug, sold,
 };
 use crate::client::encoding::is_default;
 use crate::client::holds::{PlaceCall, PlacementAnswer, ended};
@@ -94,11 +93,6 @@ impl Client {
         let PlacementAnswer { result, unanswered } = self.send_purchase(&run.checkout).await;
         let error = match result {
             Ok(hold) => return run.after_placed(hold.into_reservation()?),
-            Err(CallError::Refused(problem))
-                if run.checkout.pay_within.is_some() && problem.lacks("pay_within_ms") =>
-            {
-                return pending(CallError::Refused(needs_upgrade(problem)));
-            }
             Err(error @ CallError::Invalid(_)) => return Err(error),
             Err(error) => error,
         };
@@ -127,14 +121,7 @@ impl Client {
         let body = CheckoutBody { purchase, pay_within_ms, reacquire };
         let call = PlaceCall { is_paid: *is_paid, ..purchase.call(key) };
         let deadline = self.deadline();
-        let first = Box::pin(self.send_placement(call, &body, deadline)).await;
-        if !(reacquire && first.result.as_ref().is_err_and(|error| lacks(error, "reacquire"))) {
-            return first;
-        }
-        let body = CheckoutBody { reacquire: false, ..body };
-        let deadline = self.deadline();
-        let second = Box::pin(self.send_placement(call, &body, deadline)).await;
-        PlacementAnswer { unanswered: first.unanswered || second.unanswered, ..second }
+        Box::pin(self.send_placement(call, &body, deadline)).await
     }
 
     /// Ends the key after a failed placement, or finds the hold of another attempt.
@@ -176,10 +163,7 @@ impl Client {
         let call = checkout.purchase.call(&checkout.key);
         let is_final = !checkout.is_order();
         let subject = call.subject(&checkout.purchase);
-        let mut voided = self.send_void(call, subject.clone(), is_final, self.deadline()).await;
-        if is_final && voided.as_ref().is_err_and(|error| lacks(error, "final")) {
-            voided = self.send_void(call, subject, false, self.deadline()).await;
-        }
+        let voided = self.send_void(call, subject, is_final, self.deadline()).await;
         match voided {
             // The shop also used the key for another operation. As a placing key it is void now.
             Err(error) if slug(&error) == Some("idempotency-key-reused") => Ok(None),
@@ -195,19 +179,4 @@ fn voided(cause: CallError) -> CheckoutCause {
         CallError::Refused(it) if !it.settles() => CallError::Refused(it.with_key_voided()),
         CallError::Refused(_) | CallError::Unavailable(_) | CallError::Invalid(_) => cause,
     })
-}
-
-/// Gives the answers of an older node and of an older schema the same reason and advice.
-fn needs_upgrade(mut problem: Problem) -> Problem {
-    "cluster-refused".clone_into(&mut problem.slug);
-    problem.status = 409;
-    problem.members.insert("type".into(), "/problems/cluster-refused".into());
-    problem.members.insert("status".into(), 409.into());
-    problem.members.insert("reason".into(), "schema-version".into());
-    problem.set_detail(
-        "`pay_within_ms` needs schema version 8: upgrade every node and run `holdfast cluster \
-         upgrade`, or repeat the checkout without it."
-            .into(),
-    );
-    problem
 }

@@ -174,9 +174,7 @@ impl CountRun<'_> {
                 }
                 Err(error) => return Err(error.into()),
             };
-            if matches!(problem.status, 401 | 403)
-                || problem.reason_code() == Some("schema-version")
-            {
+            if matches!(problem.status, 401 | 403) {
                 return Err(CliError::Refused(problem));
             }
             // The next read explains a conflict. Present figures are taken only once, because the

@@ -122,8 +122,8 @@ impl Outcome {
                 Err(answer) => (Some(answer), Demand::default()),
                 Ok(demand) => (None, *demand),
             };
-            let command = holdfast_ledger::Command::from(command.clone());
-            (command.since(), command.is_keyed(), answer, bucket, quantity, free, buyer)
+            let is_keyed = holdfast_ledger::Command::from(command.clone()).is_keyed();
+            (command.since(), is_keyed, answer, bucket, quantity, free, buyer)
         });
         Checksums {
             prechecks: checksum(&prechecks.collect::<Vec<_>>()),

@@ -24,7 +24,7 @@ impl SalePlacer<'_> {
         add_parts(Offline(self.ledgers), &mut order);
         let homes = Homes::among(self.ledgers);
         if let Some(ability) = order.sole_command_for().filter(|_| !homes.keeps_tenants_whole()) {
-            return Err(format!("an order with {ability} needs a cluster founded with --shop"));
+            return Err(format!("an order with {ability} needs a cluster with homes by tenant"));
         }
         let home = homes.of(order.cart.name.borrowed());
         let open = Command::SetOrderBook(SetOrderBook::open(&order.cart.name.tenant));

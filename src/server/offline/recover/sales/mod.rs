@@ -262,10 +262,7 @@ fn end_key(ledgers: &mut [Ledger], filed: &FetchedRows, scope: &KeyScope) -> Res
     let KeyScope { name, region, buyer, key } = scope.clone();
     recall_for(ledgers, filed, &Place { name, region, buyer, key, ..Place::default() })?;
     if scope.name.stock_item().is_none() && receipt(Offline(ledgers), scope).is_none() {
-        open_book(ledgers, &scope.name.tenant).ok_or(
-            "the backup is older than the upgrade that allowed orders. Upgrade the new cluster, \
-             and run `holdfast sales record`",
-        )?;
+        open_book(ledgers, &scope.name.tenant);
     }
     let (shard, _) = receipt(Offline(ledgers), scope).ok_or("the item has no such region")?;
     let refund = Command::RecordRefund(RecordRefund { scope: scope.clone() });

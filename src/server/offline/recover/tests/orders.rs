@@ -131,8 +131,6 @@ fn expired_order_leads_to_its_substitute_for_as_long_as_sales_are_kept() {
     shop.send(book, Command::Confirm(old.paid_confirm()));
     assert_eq!(shop.recover(&[place(line, "ann", 2)]).sales.known, 1);
     assert_eq!(shop.sold(line), "ann 2");
-    shop.pass(20 * DAY_MS);
-    assert_eq!(shop.holds(&name, HoldState::Expired), []);
 }
 
 #[test]

@@ -85,16 +85,16 @@ fn paid_cart_that_is_interrupted_twice_is_still_recorded_once() {
 #[test]
 fn expired_cart_leads_to_its_substitute_for_as_long_as_sales_are_kept() {
     for version in [SchemaVersion::SIXTH, SchemaVersion::SEVENTH] {
-        let (mut shop, is_new) = (shop(5, version), version == SchemaVersion::SEVENTH);
+        let mut shop = shop(5, version);
         shop.cart("ann", 3);
         shop.pass(700_000);
         shop.recover(&[place(0, "ann", 1)]);
         let cart = shop.holds(&item(0), HoldState::Expired).remove(0);
-        assert_eq!(cart.replaced_by().is_some(), is_new);
+        assert!(cart.replaced_by().is_some());
         assert!(reads_as_sold(&shop, place(0, "ann", 1)));
         shop.send(0, cart.lines_ended(ShardId(0)));
         shop.pass(80 * DAY_MS);
-        assert_eq!(reads_as_sold(&shop, place(0, "ann", 1)), is_new);
+        assert!(reads_as_sold(&shop, place(0, "ann", 1)));
         shop.hold(&paid(place(0, "ann", 1)));
         assert_eq!(shop.sold(0), "ann 1");
         shop.pass(20 * DAY_MS);
@@ -104,15 +104,12 @@ fn expired_cart_leads_to_its_substitute_for_as_long_as_sales_are_kept() {
 }
 
 #[test]
-fn deficit_needs_version_7_on_any_shard_and_spares_unpaid_holds() {
-    for (version, sold) in [(SchemaVersion::SIXTH, ""), (SchemaVersion::SEVENTH, "ann 5")] {
-        let mut shop = shop(3, SchemaVersion::SIXTH);
-        shop.pass(DAY_MS / 24);
-        upgrade(&mut shop.0[1], version);
-        shop.hold(&place(0, "x", 1));
-        let gives_way = shop.hold(&place(2, "y", 2));
-        let found = shop.recover(&[place(0, "ann", 5), place(2, "bob", 2)]);
-        assert_eq!((shop.0[0].schema(), shop.sold(0).as_str()), (version, sold));
-        assert_eq!((found.doubts.len(), found.sales.released), (1, vec![gives_way.to_string()]));
-    }
+fn deficit_is_recorded_in_data_of_any_version_and_spares_unpaid_holds() {
+    let mut shop = shop(3, SchemaVersion::SIXTH);
+    shop.pass(DAY_MS / 24);
+    shop.hold(&place(0, "x", 1));
+    let gives_way = shop.hold(&place(2, "y", 2));
+    let found = shop.recover(&[place(0, "ann", 5), place(2, "bob", 2)]);
+    assert_eq!(shop.sold(0), "ann 5");
+    assert_eq!((found.doubts.len(), found.sales.released), (1, vec![gives_way.to_string()]));
 }

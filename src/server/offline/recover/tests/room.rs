@@ -142,11 +142,11 @@ fn fewest_and_then_smallest_holds_give_way() {
 }
 
 #[test]
-fn no_hold_gives_way_for_a_bundle_whose_other_part_cannot_fit() {
+fn hold_gives_way_for_a_bundle_whose_other_part_gets_a_deficit() {
     let mut shop = shop_with_bundle(&[1, 2]);
-    shop.hold(&place(1, "eve", 2));
+    let unpaid = shop.hold(&place(1, "eve", 2));
     let found = shop.recover(&[place(0, "ann", 1), place(2, "cy", 2), place(0, "dee", 1)]);
-    assert_eq!((found.sales.unfit.len(), found.sales.released), (1, vec![]));
+    assert_eq!((found.sales.unfit.len(), found.sales.released), (0, vec![unpaid.to_string()]));
 }
 
 #[test]

@@ -219,8 +219,9 @@ fn unpaid_holds_give_way_only_as_far_as_a_paid_sale_needs() {
         shop.hold(&place(0, buyer, 1));
     }
     let found = shop.recover(&[place(0, "ann", 2), place(0, "bob", 9)]);
-    assert_eq!((counts(&found), found.sales.released.len()), (([0, 0, 1], vec![1]), 2));
-    assert_eq!((shop.sold(0).as_str(), shop.holds(&item(0), HoldState::Held).len()), ("ann 2", 1));
+    assert_eq!((counts(&found), found.sales.released.len()), (([0, 0, 2], vec![]), 2));
+    assert_eq!(shop.sold(0), "ann 2, bob 9");
+    assert_eq!(shop.holds(&item(0), HoldState::Held).len(), 1, "no release would cover bob");
     assert_eq!(found.doubts.len(), 1, "{:?}", found.doubts);
 }
 
@@ -411,13 +412,14 @@ fn closed_copy_has_no_item_that_can_be_resumed() {
 }
 
 #[test]
-fn upgrade_that_only_another_shard_remembers_is_repeated() {
+fn old_data_is_upgraded_on_every_shard_and_says_so() {
     let mut shop = Shop::plain(1);
-    shop.recover(&[]);
-    assert_eq!(shop.0[0].schema(), SchemaVersion::FIRST);
     kit::switch_rules(&mut shop.0[1], SchemaVersion::SIXTH);
-    shop.recover(&[]);
-    assert_eq!(shop.0[0].schema(), SchemaVersion::SIXTH);
+    let note = shop.recover(&[]).upgrade.expect("a note");
+    assert!(note.contains("rises from 6 to 11"), "{note}");
+    assert_eq!(shop.0[0].schema(), SchemaVersion::OLDEST_SERVED);
+    assert!(shop.0.iter().all(|it| it.rules_version() == SchemaVersion::OLDEST_SERVED));
+    assert_eq!(shop.recover(&[]).upgrade, None);
     let own = MemberSpec { node: NodeId(4), log_uuid: "01".repeat(16), ..MemberSpec::default() };
     assert_eq!(roster::reset(&mut shop.0, &own), Ok(()));
 }
@@ -448,14 +450,13 @@ fn row_that_may_be_a_part_is_listed_and_sells_nothing() {
 }
 
 #[test]
-fn lost_or_expired_bundle_is_sold_with_its_parts_or_not_at_all() {
+fn lost_or_expired_bundle_is_sold_with_its_parts_even_into_a_deficit() {
     let mut shop = shop_with_bundle(&[1]);
     shop.pass(600_000);
     let unpaid = shop.hold(&place(1, "eve", 2));
     let report = shop.recover(&["ann", "bob", "cy"].map(|buyer| place(0, buyer, 1))).sales;
-    assert_eq!((report.placed, report.released), (2, vec![unpaid.to_string()]));
-    assert!(matches!(&report.unfit[..], [last] if last.why.contains(&item(1).item)));
+    assert_eq!((report.placed, report.released), (3, vec![unpaid.to_string()]));
     let parts = shop.holds(&item(1), HoldState::Sold);
-    assert_eq!(Vec::from_iter(parts.iter().map(|it| (it.is_part(), it.sold))), [(true, 2); 2]);
-    assert_eq!(shop.holds(&item(0), HoldState::Sold).len(), 2);
+    assert_eq!(Vec::from_iter(parts.iter().map(|it| (it.is_part(), it.sold))), [(true, 2); 3]);
+    assert_eq!(shop.holds(&item(0), HoldState::Sold).len(), 3);
 }

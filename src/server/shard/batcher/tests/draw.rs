@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use holdfast_ledger::DrawValue;
 use holdfast_ledger::shop::draw::DrawRules;
-use holdfast_ledger::{DrawValue, SchemaVersion};
 
 use super::*;
 use crate::raft::fixtures::{Three, apply, entry, eventually, propose_after};
@@ -48,7 +48,6 @@ async fn drawn() -> (Harness, Buyers) {
     let alone = Alone::start().await;
     let buyers = draw_on(&alone.group).await;
     let harness = Harness::on(alone, limits());
-    harness.handle.write_as(SchemaVersion::NEWEST);
     (harness, buyers)
 }
 

@@ -292,13 +292,17 @@ fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() 
 #[test]
 fn command_is_not_queued_before_its_schema_version_is_active() {
     run(async {
-        let mut harness = Harness::on(Alone::start().await, limits());
-        let command = Command::SetAccess(SetAccess::Found);
-        harness.handle.write_as(SchemaVersion(4));
-        let early = one(harness.take(command.clone()).await).await;
-        assert!(matches!(early, Outcome::NotServing(_)) && harness.is_idle(), "{early:?}");
-        harness.handle.write_as(SchemaVersion::FIFTH);
-        let _answers = harness.take(command).await;
-        assert_eq!(harness.queued(), 1);
+        let mut harness = Harness::on(Alone::start_unupgraded().await, limits());
+        let of_cluster = Command::SetAccess(SetAccess::Found);
+        let of_caller = define(item(7), 1);
+        for (queued, (command, needs)) in [(of_cluster, 5), (of_caller, 11)].into_iter().enumerate()
+        {
+            harness.handle.write_as(SchemaVersion(needs - 1));
+            let early = one(harness.take(command.clone()).await).await;
+            assert!(matches!(early, Outcome::NotServing(_)), "{early:?}");
+            harness.handle.write_as(SchemaVersion(needs));
+            let _answers = harness.take(command).await;
+            assert_eq!(harness.queued(), queued as u64 + 1);
+        }
     });
 }

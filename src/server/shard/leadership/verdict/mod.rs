@@ -91,7 +91,7 @@ struct Contender {
     serves: usize,
     /// The time in which a majority answers it, if it has reported one.
     round_trip: Option<Duration>,
-    /// Whether it has been well for long enough. A node of an older release always has.
+    /// Whether it has been well for long enough.
     is_settled: bool,
     /// Whether it could be elected without this node's vote.
     is_independent: bool,
@@ -213,7 +213,7 @@ impl<'a> Contest<'a> {
                 self.promises_a_quorum(self.reach.majority_round_trip(*voter))
             }
             Some(PeerReport::Missing) => self.reach.has_majority_without_own(*voter),
-            Some(PeerReport::Unsupported) | None => true,
+            None => true,
         })
     }
 
@@ -249,7 +249,7 @@ fn contenders(situation: &Situation, reach: &Reach, entitled: &BTreeSet<NodeId>)
         round_trip: reach.majority_round_trip(node),
         is_settled: match situation.figures.peers.get(&node).map(|peer| &peer.report) {
             Some(PeerReport::Given(report)) => !report.is_on_probation,
-            Some(PeerReport::Unsupported) | None => true,
+            None => true,
             Some(PeerReport::Missing) => false,
         },
         is_independent: reach.has_majority_without_own(node),

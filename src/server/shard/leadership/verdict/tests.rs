@@ -186,14 +186,6 @@ fn stuck_entry_moves_the_leader_unless_disks_or_a_dead_voter_explain_it() {
 }
 
 #[test]
-fn older_voter_succeeds_only_a_leader_that_cannot_sell_at_all() {
-    let mut older = slow_leader(100);
-    change_reports(&mut older, |report| *report = PeerReport::Unsupported);
-    assert_leads(&older);
-    gives_way(&stalled(older, StallKind::Commit, 800), NoCommit, &[2, 3]);
-}
-
-#[test]
 fn own_fault_or_drain_hands_over_to_any_electable_voter() {
     let mut situation = Situation { preferred: Some(NodeId(4)), ..well(5) };
     situation.abstaining.insert(NodeId(3));
@@ -289,12 +281,10 @@ fn leader_without_a_quorum_stays_if_every_voter_has_the_same_slow_majority() {
 }
 
 #[test]
-fn leader_without_a_quorum_falls_silent_for_an_older_or_a_drained_voter() {
-    let mut older = stalled(slow_leader(200), StallKind::Quorum, 800);
-    let mut drained = older.clone();
-    change_reports(&mut older, |report| *report = PeerReport::Unsupported);
+fn leader_without_a_quorum_falls_silent_for_a_drained_voter() {
+    let mut drained = stalled(slow_leader(200), StallKind::Quorum, 800);
     drained.abstaining = [2, 3].map(NodeId).into();
-    assert!(gives_way(&older, NoQuorum, &[]) && gives_way(&drained, NoQuorum, &[]));
+    assert!(gives_way(&drained, NoQuorum, &[]));
 }
 
 #[test]
