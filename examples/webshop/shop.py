@@ -60,7 +60,7 @@ def _check_cluster(client: Client) -> None:
         if error.problem.get("reason") != "several-shards":
             raise
         raise RuntimeError(
-            "the cluster was founded without `--shop`, so the shop would take money and pack "
+            "the cluster has homes by item, so the shop would take money and pack "
             "nothing: found one with `holdfast cluster init`, or convert this one with "
             "`holdfast regroup`"
         ) from None

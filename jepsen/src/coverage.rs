@@ -9,7 +9,6 @@ use crate::profile::{Minimums, Profile};
 use crate::verdict::Minimum;
 use crate::workload::Workload;
 use crate::workload::orders::features::{OrderFeature, OrderSupport};
-use crate::workload::spread::POOL_VERSION;
 
 /// The failed attempts that show a tool to be unusable. A single one may be bad timing.
 const FAILED_ATTEMPTS: u64 = 2;
@@ -25,8 +24,6 @@ pub(crate) struct Coverage {
     pub(crate) shards: u64,
     /// The number of shards, if the fault `part-shard` is planned.
     pub(crate) parted_shards: Option<u64>,
-    /// Whether a node ends the run on an older build, which need not fill floors.
-    pub(crate) has_older_build: bool,
 }
 
 impl Coverage {
@@ -97,7 +94,6 @@ impl Coverage {
         let due = Property::OF_SPREAD.into_iter().filter(|(property, _, workloads)| {
             workloads.iter().any(|it| self.workloads.contains(it))
                 && (self.shards > 1 || *property != Property::TransitIsBounded)
-                && (!self.has_older_build || *property != Property::FloorIsFilled)
         });
         let minimum = |(property, name, _)| {
             Minimum::at_least(name, wanted.spread_checks, report.properties[&property].checked)
@@ -109,8 +105,7 @@ impl Coverage {
                 report.collapses,
             )
         });
-        let has_local_regions =
-            self.workloads.contains(&Workload::Regions) && self.orders.schema >= POOL_VERSION;
+        let has_local_regions = self.workloads.contains(&Workload::Regions);
         let refusals = has_local_regions.then(|| {
             let got = report.properties[&Property::LocalRefusalIsTrue].checked;
             Minimum::at_least("refusals in local regions", wanted.spread_checks, got)
@@ -147,12 +142,6 @@ impl Coverage {
             Minimum::at_least("rows filed during faults", wanted.moved_rows, filed),
             Minimum::at_least("rows recalled during faults", wanted.moved_rows, recalled),
         ]
-    }
-
-    /// Describes why the floors were not judged at rest. `--no-skips` allows that.
-    pub(crate) fn unjudged_floors(&self) -> Option<String> {
-        let name = Property::FloorIsFilled.name();
-        self.has_older_build.then(|| format!("property {name}: a node ends on an older build"))
     }
 
     /// Describes the features of orders that the cluster lacks. `--no-skips` allows them, because

@@ -29,7 +29,6 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 const CARTS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the phase under a generous timeout. Returns a description if it could not finish.
-/// `fills_floors` says whether the nodes' builds must fill the floors.
 pub(crate) async fn phase(
     worker: &mut Worker,
     context: &Context,
@@ -37,14 +36,13 @@ pub(crate) async fn phase(
     items: &[Value],
     old_orders: &OldOrders,
     now: &Arc<Mutex<String>>,
-    fills_floors: bool,
 ) -> Option<String> {
     // A thousand items take half a minute.
     let lists = items.len() + old_orders.local_lists().len();
     let buying: Duration =
         items.iter().filter(|it| Workload::spreads(it)).map(|_| PER_SPREAD_ITEM).sum();
     let within = PHASE_TIMEOUT + buying + PER_ITEM * u32::try_from(lists).unwrap_or(u32::MAX);
-    let phase = settle_and_read(worker, context, observer, items, old_orders, now, fills_floors);
+    let phase = settle_and_read(worker, context, observer, items, old_orders, now);
     match tokio::time::timeout(within, phase).await {
         Ok(done) => done,
         Err(_) => Some(format!("the final reads were not done within {within:?}")),
@@ -58,16 +56,13 @@ async fn settle_and_read(
     items: &[Value],
     old_orders: &OldOrders,
     now: &Arc<Mutex<String>>,
-    fills_floors: bool,
 ) -> Option<String> {
     let set_activity =
         |text: &str| text.clone_into(&mut now.lock().expect("the lock is not poisoned"));
     set_activity("voiding unsettled keys");
     settle(worker, context).await;
-    if fills_floors {
-        set_activity("waiting for the floors to be filled");
-        Box::pin(floors::await_and_move(worker, items)).await;
-    }
+    set_activity("waiting for the floors to be filled");
+    Box::pin(floors::await_and_move(worker, items)).await;
     set_activity("buying the rest of the spread items");
     let unsold = Box::pin(sell_out(worker, items)).await;
     settle(worker, context).await;

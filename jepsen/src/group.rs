@@ -91,7 +91,7 @@ impl ClientGroup {
             state.generation += 1;
             let name = format!("{}-{}-{}", self.workload.name(), self.number, state.generation);
             let item = self.workload.definition(name, state.generation);
-            spread::local_at_times(item, state.generation, self.orders.schema)
+            spread::local_at_times(item, state.generation)
         };
         let created = self.create(worker, plan).await;
         let mut state = self.state();

@@ -2,8 +2,6 @@
 
 use serde_json::{Value as Json, json};
 
-/// The first schema version with seats, carts and waiting lists.
-pub(crate) const SCHEMA_VERSION: u64 = 5;
 pub(crate) const SECTION: &str = "a";
 const ROW_SEATS: u64 = 10;
 

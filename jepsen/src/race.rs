@@ -14,8 +14,8 @@ const UNITS: u64 = 100;
 /// Clients that run at once.
 pub(crate) const RUNNERS: u64 = 24;
 
-/// Creates the counted item, and the hall if `has_seats`.
-pub(crate) async fn prepare(worker: &mut Worker, has_seats: bool) -> Vec<Value> {
+/// Creates the counted item and the hall.
+pub(crate) async fn prepare(worker: &mut Worker) -> Vec<Value> {
     let input = Value {
         item: Some("great-race".to_owned()),
         workload: Some("great-race".to_owned()),
@@ -25,9 +25,7 @@ pub(crate) async fn prepare(worker: &mut Worker, has_seats: bool) -> Vec<Value> 
     };
     let hall = Value { item: Some("seat-race".to_owned()), seats: Some(UNITS), ..input.clone() };
     let mut items = Vec::from_iter(worker.create(input).await);
-    if has_seats {
-        items.extend(worker.create(hall).await);
-    }
+    items.extend(worker.create(hall).await);
     items
 }
 

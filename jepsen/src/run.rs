@@ -17,8 +17,7 @@ use crate::coverage::{self, Coverage};
 use crate::disk::DiskKind;
 use crate::final_phase;
 use crate::group::ClientGroup;
-use crate::hall;
-use crate::history::{Action, Kind, Value};
+use crate::history::Value;
 use crate::nemesis::{Fault, Nemesis};
 use crate::observer::Observer;
 use crate::options::Run;
@@ -34,10 +33,10 @@ use crate::starvation::Monitor;
 use crate::timeline;
 use crate::verdict::{self, FaultCount, RunReport};
 use crate::worker::{Context, Unsettled, Worker};
+use crate::workload::Workload;
 use crate::workload::old_orders::{AGE_MS, OldOrders};
 use crate::workload::orders::features::OrderSupport;
 use crate::workload::orders::group_of;
-use crate::workload::{Workload, fit_buckets};
 
 /// The deadline of a client's request.
 pub(crate) const DEADLINE_MS: u64 = 900;
@@ -47,10 +46,6 @@ const HANDOVER_IDLE: Duration = Duration::from_millis(1);
 const RACE_UNTIL_KILL: Duration = Duration::from_millis(150);
 /// How long clients may take to end their turns.
 const CLIENT_STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// The attempts to detect a build's features, and the pause between them.
-const TRIALS: u32 = 40;
-const RETRY_DELAY: Duration = Duration::from_millis(250);
-
 /// The parameters of a run.
 #[derive(Debug, Clone)]
 pub(crate) struct RunPlan {
@@ -131,7 +126,6 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     minimums.extend(run_plan.no_skips.then(|| coverage::tools_minimum(&nemesis.scores)));
     coverage.skipped.extend(coverage::needing_more_shards(&run_plan.profile));
     coverage.skipped.extend(coverage.missing_order_features());
-    coverage.skipped.extend(coverage.unjudged_floors());
     coverage.skipped.extend(unproven_faults(&nemesis, &cluster));
     let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let run_report = RunReport {
@@ -228,22 +222,19 @@ async fn work(
         cluster.return_to_present().await?;
     }
     let mut prober = Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster).await?;
-    let schema = schema_version(&mut reader).await?;
     let mut items = Vec::new();
     if run_plan.profile.racers > 0 && !run_plan.no_faults {
         let runners = run_plan.profile.clients()..run_plan.profile.clients() + RUNNERS;
         let runners = runners.map(|number| worker(number, DEADLINE_MS)).collect();
-        items = race::prepare(&mut reader, schema >= hall::SCHEMA_VERSION).await;
+        items = race::prepare(&mut reader).await;
         race(run_plan, cluster, nemesis, &mut prober, items.clone(), runners).await;
     }
-    let groups =
-        supported_workloads(run_plan, cluster, &mut reader, schema, &mut coverage.skipped).await?;
+    let groups = possible_workloads(run_plan, cluster, &mut coverage.skipped);
     if run_plan.no_skips {
         coverage.require_all()?;
     }
     coverage.workloads = groups.iter().map(|(workload, _)| *workload).collect();
-    coverage.orders =
-        OrderSupport { shards: cluster.plan.shards, is_shop: run_plan.is_shop, schema };
+    coverage.orders = OrderSupport { shards: cluster.plan.shards, is_shop: run_plan.is_shop };
     let watching = tokio::spawn(Observer::new(&cluster.roster, Arc::clone(recorder)).watch());
     let mut running = Clients {
         clients: Vec::new(),
@@ -275,18 +266,9 @@ async fn work(
     let mut observer = Observer::new(&cluster.roster, Arc::clone(recorder));
     items.extend(running.created.lock().expect("the lock is not poisoned").iter().cloned());
     items.extend(prober.created());
-    coverage.has_older_build = cluster.has_older_build();
-    let (now, fills_floors) = (&nemesis.now, !coverage.has_older_build);
-    let level = final_phase::phase(
-        &mut reader,
-        &context,
-        &mut observer,
-        &items,
-        &old_orders,
-        now,
-        fills_floors,
-    )
-    .await;
+    let level =
+        final_phase::phase(&mut reader, &context, &mut observer, &items, &old_orders, &nemesis.now)
+            .await;
     if level.is_none() {
         coverage.skipped.extend(consumer.finish(recorder).await);
     }
@@ -313,94 +295,24 @@ async fn race(
     let _ = running.await;
 }
 
-/// Returns the workloads that this build supports. An unavailable cluster is an error, not an older
-/// build.
-async fn supported_workloads(
+/// Returns the workloads that can run on this cluster and machine.
+fn possible_workloads(
     run_plan: &RunPlan,
     cluster: &Cluster,
-    worker: &mut Worker,
-    schema: u64,
     skipped: &mut Vec<String>,
-) -> Result<Vec<(Workload, u64)>, String> {
+) -> Vec<(Workload, u64)> {
     let mut groups = Vec::new();
-    let openapi = openapi(worker).await?;
-    let shards = run_plan.profile.shards;
     for (workload, clients) in &run_plan.profile.groups {
-        if !workload.runs_on(shards) {
-            continue;
-        }
-        if let Some(path) = workload.needs()
-            && !openapi.contains(&format!("\"{path}\""))
-        {
-            let name = workload.name();
-            skipped.push(format!("workload {name}: this version of Holdfast has no such call"));
-            continue;
-        }
-        if schema < workload.schema_version() {
-            let (name, version) = (workload.name(), workload.schema_version());
-            skipped.push(format!("workload {name}: needs schema version {version} on every node"));
+        if !workload.runs_on(run_plan.profile.shards) {
             continue;
         }
         if *workload == Workload::OldOrders && !cluster.has_clocks() {
             skipped.push(format!("workload {}: needs libfaketime", workload.name()));
             continue;
         }
-        if Workload::SPREAD.contains(workload) {
-            let input = workload.definition(format!("offered-{}", workload.name()), 0);
-            if let Some(why) = unsupported_reason(worker, &fit_buckets(input, shards)).await? {
-                skipped.push(format!("workload {}: Holdfast answers {why}", workload.name()));
-                continue;
-            }
-        }
         groups.push((*workload, *clients));
     }
-    Ok(groups)
-}
-
-async fn schema_version(worker: &mut Worker) -> Result<u64, String> {
-    for _ in 0..TRIALS {
-        if let Some(version) = worker.schema_version().await {
-            return Ok(version);
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-    Err("no node gives its schema version; see the nodes' logs".to_owned())
-}
-
-async fn openapi(worker: &mut Worker) -> Result<String, String> {
-    for _ in 0..TRIALS {
-        if let Some(openapi) = worker.openapi().await {
-            return Ok(openapi);
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-    Err("no node gives its OpenAPI document; see the nodes' logs".to_owned())
-}
-
-/// Returns why this build does not support such items, or `None` if it does. Responses other than
-/// 404 and 501 are retried.
-///
-/// # Errors
-///
-/// Returns the last response if no attempt was conclusive.
-pub(crate) async fn unsupported_reason(
-    worker: &mut Worker,
-    input: &Value,
-) -> Result<Option<String>, String> {
-    let mut message = String::new();
-    for _ in 0..TRIALS {
-        let created = worker.call(Action::Create, input.clone()).await;
-        if created.kind == Kind::Ok {
-            return Ok(None);
-        }
-        message = created.error.unwrap_or_default();
-        if matches!(created.value.status, Some(404 | 501)) {
-            return Ok(Some(message));
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-    let name = input.item.as_deref().unwrap_or_default();
-    Err(format!("the item {name} cannot be made: {message}; see the nodes' logs"))
+    groups
 }
 
 fn spawn_clients(

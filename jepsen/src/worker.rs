@@ -117,27 +117,6 @@ impl Worker {
         *self.rng.pick(&members).expect("a cluster has members")
     }
 
-    /// Fetches the OpenAPI document. It is empty if the build has none, and `None` if no node
-    /// responds.
-    pub(crate) async fn openapi(&mut self) -> Option<String> {
-        let request = crate::client::Request::get("/openapi.json");
-        for node in self.context.roster.members() {
-            match self.http.send(node, &request, self.timeouts).await {
-                Ok(answer) if answer.status == 200 => return Some(answer.text),
-                Ok(answer) if matches!(answer.status, 404 | 501) => return Some(String::new()),
-                Ok(_) | Err(_) => {}
-            }
-        }
-        None
-    }
-
-    /// Returns the schema version that the cluster writes, or `None` if no node responds.
-    pub(crate) async fn schema_version(&mut self) -> Option<u64> {
-        let (node, request) = (self.any_node(), crate::client::Request::get("/admin/v1/cluster"));
-        let answer = self.http.send(node, &request, self.timeouts).await.ok()?;
-        (answer.status == 200).then(|| answer.body["schema"]["active"].as_u64().unwrap_or(0))
-    }
-
     /// Creates an item, with its seats if it is a hall. Returns `None` unless all of it exists.
     pub(crate) async fn create(&mut self, plan: Value) -> Option<Value> {
         let created = self.call(Action::Create, plan.clone()).await;

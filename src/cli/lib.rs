@@ -90,10 +90,8 @@ fn version() -> &'static str {
 
 fn version_of(commit: &str) -> String {
     let commit = if commit.is_empty() { String::new() } else { format!("commit {commit}, ") };
-    let planted =
-        if cfg!(feature = "planted") { " WITH PLANTED FAULTS, for tests only" } else { "" };
     let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
-    format!("{} ({commit}schema versions {reads}){planted}", env!("CARGO_PKG_VERSION"))
+    format!("{} ({commit}schema versions {reads})", env!("CARGO_PKG_VERSION"))
 }
 
 /// Sells the last unit exactly once: a replicated, durable inventory store.
@@ -128,6 +126,16 @@ struct GlobalArgs {
     /// Print JSON on stdout instead of tables.
     #[arg(long, global = true)]
     json: bool,
+    /// The encoding of a CSV file that has no byte order mark, such as windows-1252.
+    #[arg(
+        long,
+        global = true,
+        hide_short_help = true,
+        default_value = "utf-8",
+        value_name = "NAME",
+        value_parser = item::sheet::encoding::named
+    )]
+    encoding: &'static encoding_rs::Encoding,
     /// Timeout of one operation, including retries, in ms.
     #[arg(
         long,
@@ -175,7 +183,7 @@ impl GlobalArgs {
     }
 
     fn console(&self) -> Console {
-        Console::new(self.json)
+        Console::new(self.json).reading(self.encoding)
     }
 }
 

@@ -16,7 +16,6 @@
 //! | `query/` | reads |
 //! | `events/` | the changes that an entry makes, for consumers |
 //! | `compact/` | containers that keep an item small |
-//! | `planted/` | the deliberate bugs of all crates |
 //!
 //! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
 //! *forgotten* when its retention ends. A *cut* is the set of pages of one checkpoint.
@@ -44,7 +43,6 @@ pub mod events;
 pub mod format;
 pub mod holds;
 mod ids;
-pub mod planted;
 #[path = "../../clients/rust/src/printable.rs"]
 #[expect(unreachable_pub, reason = "the client exports it")]
 mod printable;

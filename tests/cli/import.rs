@@ -82,14 +82,18 @@ fn every_way_to_save_a_list_gives_the_same_item() {
         "item, total, note\n \"é€\" , 1500,\"two\n\"\"lines\"\"\"\nitem, total, note\n",
         "item\ttotal\tLimit per buyer\n=\"é€\"\t1'500\n",
     ];
-    let encoded = [
-        b"item,total\n\xe9\x80,1500,\n".to_vec(),
-        utf16("\u{feff}item\ttotal\r\né€\t1500", u16::to_le_bytes),
-        utf16("item,total\né€,1500", u16::to_be_bytes),
-    ];
-    for file in texts.map(Vec::from).into_iter().chain(encoded) {
+    let marked = utf16("\u{feff}item\ttotal\r\né€\t1500", u16::to_le_bytes);
+    for file in texts.map(Vec::from).into_iter().chain([marked]) {
         let report = import(&url, &[], &file, 0);
         assert_eq!([&report["unchanged"], &report["created"]], [1, 0], "{file:?}");
+    }
+    for (encoding, file) in [
+        ("windows-1252", b"item,total\n\xe9\x80,1500,\n".to_vec()),
+        ("windows-1250", b"item,total\n\xe9\x80,1500,\n".to_vec()),
+        ("utf-16be", utf16("item,total\né€,1500", u16::to_be_bytes)),
+    ] {
+        let report = import(&url, &["--encoding", encoding], &file, 0);
+        assert_eq!([&report["unchanged"], &report["created"]], [1, 0], "{encoding}");
     }
 }
 
@@ -131,6 +135,8 @@ fn unusable_file_is_refused_with_the_cause() {
         (b"sku,stock\na,1", "no header"),
         (b"item,total,Total\na,1,2", "twice"),
         (b"item,total\n\xc3\xa9,1\n\xe9,1", "line 3"),
+        (b"item,total\n\xe9,1", "--encoding windows-1252"),
+        (b"i\0t\0e\0m\0", "--encoding"),
         (b"\xff\xfea", "UTF-16"),
         (&vec![b','; 5 << 20], "4 MiB"),
     ] {

@@ -149,8 +149,8 @@ fn status_through_a_stale_node_shows_the_view_of_the_others() {
     let node = |id: u64, shard: Value, known: Option<&Scripted>| {
         let mut nodes: Vec<Value> = (1..=id).map(|id| json!({"id": id})).collect();
         nodes.extend(known.map(|next| json!({"id": id + 1, "http_addr": next.address})));
-        let findings =
-            Vec::from_iter((id == 1).then(|| json!({"what": "shard 0: no leader is known"})));
+        let no_leader = json!({"kind": "no-quorum", "what": "shard 0: no leader is known"});
+        let findings = Vec::from_iter((id == 1).then_some(no_leader));
         let view = json!({"cluster_id": "c", "node": id, "name": format!("rack-{id}"),
             "nodes": nodes, "shards": [shard], "troubles": findings});
         Scripted::start((0..2).map(|_| node_view(&view.to_string())).collect())

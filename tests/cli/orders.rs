@@ -111,13 +111,13 @@ fn number_passes_over_an_order_whose_units_were_all_exchanged() {
 
 #[test]
 fn dry_run_of_a_delivery_fails_where_the_delivery_would() {
-    let shop = ShirtShop::open("--shards=2");
+    let shop = ShirtShop::open("--set=cluster.homes=item");
     let note = shop.dir.path().join("note.csv");
     std::fs::write(&note, "item,quantity\ncap,1\n").expect("written");
     shop.says(
         &format!("item receive {} --number 1 --dry-run", note.display()),
         1,
-        &["--shop", "regroup"],
+        &["homes by tenant", "regroup"],
     );
 }
 
@@ -178,15 +178,15 @@ fn late_confirm_numbers_the_order_in_the_books_and_in_a_restore() {
 
 #[test]
 fn other_verbs_show_an_order_as_one_and_never_its_book() {
-    let shop = ShirtShop::open("--shards=4");
+    let shop = ShirtShop::open("--set=cluster.homes=item");
     shop.order("rules --ttl-ms 120000 --max-extends 5");
     shop.order("rules --sold-retention 400d");
     let rules = shop.order("rules --max-extends 3");
     assert!(rules["hold"]["ttl_ms"] == 120_000 && rules["sold_retention_ms"].is_u64(), "{rules}");
     let order = shop.order("place --buyer ann --reference o7 --line M=2 --line cap=1 --key k");
     let order = id(&order);
-    shop.says("order edit o7 --line M=1", 1, &["--shop", "regroup"]);
-    shop.says("item move M L --quantity 1", 1, &["--shop", "regroup", "item adjust"]);
+    shop.says("order edit o7 --line M=1", 1, &["homes by tenant", "regroup"]);
+    shop.says("item move M L --quantity 1", 1, &["homes by tenant", "regroup", "item adjust"]);
     shop.says("hold receipt k --order --buyer ann", 0, &["committed", order]);
     shop.says("hold void k --order --buyer ann", 0, &["order release"]);
     shop.says("hold void never --order --buyer ann", 0, &["voided"]);

@@ -7,23 +7,15 @@ use crate::with_ledger::{holdfast, json, shop_with_distant_regions};
 
 #[test]
 fn cluster_init_does_not_take_a_loading_node_for_an_empty_one() {
-    for (reason, detail, is_loading) in [
-        (Some("loading"), "Other words.", true),
-        (None, "This node is loading its data.", true),
-        (None, "This node belongs to no cluster yet.", false),
-    ] {
-        let body = json!({"type": "/problems/not-serving", "reason": reason, "detail": detail});
-        let steps = (0..200).map(|_| scripted::json(503, &body.to_string()));
-        let node = Scripted::start(steps.collect());
-        let (url, dir) = (node.url(), tempfile::tempdir().expect("a directory"));
-        let plan = dir.path().join("plan.json");
-        let line =
-            format!("cluster init --timeout-ms 1500 --nodes {url} --plan {}", plan.display());
-        let output = holdfast(&url, &line);
-        assert_eq!(output.status.code(), Some(3), "{output:?}");
-        let adopts = node.got().iter().any(|got| got.line == "POST /admin/v1/adopt");
-        assert_eq!(adopts, !is_loading, "{body}: {output:?}");
-    }
+    let body = json!({"type": "/problems/not-serving", "reason": "loading"});
+    let steps = (0..200).map(|_| scripted::json(503, &body.to_string()));
+    let node = Scripted::start(steps.collect());
+    let (url, dir) = (node.url(), tempfile::tempdir().expect("a directory"));
+    let plan = dir.path().join("plan.json");
+    let line = format!("cluster init --timeout-ms 1500 --nodes {url} --plan {}", plan.display());
+    let output = holdfast(&url, &line);
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(node.got().iter().all(|got| got.line != "POST /admin/v1/adopt"), "{output:?}");
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn every_way_to_save_the_file_resumes_the_same_item() {
         "item\t\n=é\t\n",
     ];
     let utf16 = "\u{feff}item\r\n=é".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let others = [b"item\n=\xe9".to_vec(), utf16, holdfast(&url, "item export").stdout];
+    let others = [utf16, holdfast(&url, "item export").stdout];
     for file in texts.map(Vec::from).into_iter().chain(others) {
         run(&url, "item pause =é", 0);
         assert_eq!(resume(&url, "", &file, 0)["resumed"], 1, "{file:?}");

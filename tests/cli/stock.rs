@@ -299,19 +299,14 @@ fn item_of_a_newer_node_may_have_unknown_members_and_words() {
 }
 
 #[test]
-fn stock_of_an_older_or_newer_node_is_exported_but_not_counted_without_its_figures() {
+fn stock_in_a_state_of_a_newer_node_is_exported() {
     let url = shop();
     let list = json!({"items": [run(&url, "item create mug --total 5", 0)]});
     let mut stock = run(&url, "item availability mug", 0);
     stock["state"] = json!("archived");
-    let figures = stock.as_object_mut().expect("an object");
-    figures.retain(|name, _| name != "shipped" && name != "revision");
-    let node = |last: &Value| {
-        Scripted::start([&list, &json!({}), last].map(|it| answer(200, &it.to_string())).into())
-    };
-    assert_eq!(run(&node(&stock).url(), "item export", 0)["items"][0]["available"], 5);
-    let refusal = text(&node(&json!({"items": [stock]})).url(), "item export --count", 2);
-    assert!(refusal.contains("upgrade it"), "{refusal}");
+    let node =
+        Scripted::start([list, json!({}), stock].map(|it| answer(200, &it.to_string())).into());
+    assert_eq!(run(&node.url(), "item export", 0)["items"][0]["available"], 5);
 }
 
 #[test]

@@ -240,7 +240,8 @@ async fn old_plan_does_not_found_a_second_cluster_beside_the_survivor() {
     let settings = json!({"shards": 1, "tag_key": "0f".repeat(16), "slots": 256, "sweep_max": 512,
         "receipt_retention_ms": 86_400_000, "sold_retention_ms": 7_776_000_000_u64});
     let nodes: Vec<_> = (1..=3).map(|id| fleet.url(id)).collect();
-    let plan = json!({"cluster_id": "ab".repeat(16), "nodes": nodes, "settings": settings});
+    let plan = json!({"cluster_id": "ab".repeat(16), "nodes": nodes, "settings": settings,
+        "homes": "tenant"});
     let file = fleet.dir().join("plan");
     let leave_plan = || fs::write(&file, plan.to_string()).expect("written");
     leave_plan();
@@ -281,7 +282,7 @@ async fn node_begins_though_its_caller_goes_away() {
     // The node has read the request by the time it answers another.
     assert_eq!(fleet.caller(1).get("/livez").await.expect("an answer").status, 200);
     drop(caller);
-    fleet.wait_ready().await;
+    fleet.upgrade().await;
     fleet.put_units("ticket", 5).await;
     sell(&fleet, 1, 5).await;
 }

@@ -32,7 +32,7 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
     let shard = json!({
         "shard": 0, "items": 2, "items_per_shard": 2, "items_max": 2, "sales": 0,
         "sold_retention_ms": 1_209_600_000,
-        "history_ms": 0, "filed": 0, "volumes": 0, "history_bytes": 0
+        "history_ms": 316_224_000_000_u64, "filed": 0, "volumes": 0, "history_bytes": 0
     });
     assert_eq!(report_of(&fleet, "cluster limits", 0)["shards"], json!([shard]));
 

@@ -19,7 +19,7 @@ from servers import free_ports
 ROOT = Path(__file__).parent.parent.parent
 SHOP_PATH = [f"docs/guides/{topic}.md" for topic in ("tour", "checkout", "modelling")]
 GUIDES = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/guides/*.md"))
-# These also run on a cluster that was founded without `--shop`.
+# These also run on a cluster with homes by item.
 REFERENCE = [f"docs/reference/{topic}.md" for topic in ("payments", "retries", "requests", "older")]
 LEFT_OUT = {
     "docs/guides/languages.md": "needs Go and Java; see tests/plain_http",
@@ -75,9 +75,9 @@ def dev(binary: Path, tmp_path: Path) -> Iterator[str]:
 
 @pytest.fixture
 def demo(binary: Path, tmp_path: Path) -> Iterator[str]:
-    """A demo without `--shop`, after its sale. It has one node, so that no local read lags."""
+    """A demo with homes by item, after its sale. It has one node, so that no local read lags."""
     port = port_for_demo()
-    flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port}"
+    flags = f"--homes item --nodes 1 --buyers 10 --units 2 --data data --http-port {port}"
     command = [str(binary), "demo", *flags.split()]
     with subprocess.Popen(command, cwd=tmp_path, env={}, stderr=subprocess.PIPE, text=True) as demo:
         try:

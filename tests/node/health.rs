@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
+use crate::node_parts::{adopt, eventually, free_address, parts, spawner, upgrade};
 use holdfast_ledger::{
     Answer, Command, Define, Definition, Found, HoldId, HoldRules, HoldState, HoldView, ItemName,
     Place, Query,
@@ -81,7 +81,7 @@ impl Plan {
             begun.expect("it begins");
         }
         let cluster = Cluster { nodes, _dirs: dirs };
-        cluster.leader().await;
+        upgrade(&cluster.nodes[cluster.leader().await].handle).await;
         cluster
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
-use crate::node_parts::{adopt, eventually, free_address, offer, parts, spawner};
+use crate::node_parts::{adopt, eventually, free_address, offer, parts, spawner, upgrade};
 use holdfast_ledger::{
     Command, Define, Definition, HoldRules, HomeRule, ItemName, NodeId, ShardId,
 };
@@ -61,6 +61,7 @@ impl Place {
         let handle = place.open().await;
         let members = vec![adopt(&handle, cluster, 1).await];
         handle.begin(members).await.expect("it begins");
+        upgrade(&handle).await;
         let mut number = 0;
         eventually("a purged log", async || {
             number += 1;
@@ -330,6 +331,7 @@ async fn a_node_that_was_adopted_and_never_began_starts_and_may_begin() {
     handle.0.stop().await;
     let handle = place.open().await;
     handle.begin(members).await.expect("it begins");
+    upgrade(&handle).await;
     define(&handle, "shirt").await;
     handle.0.stop().await;
     place.starts().await;

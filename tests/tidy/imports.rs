@@ -33,7 +33,6 @@ const FLOORS: &[(&str, u8)] = &[
     ("tls", 1),
     ("runtime", 0),
     ("logging", 0),
-    ("planted", 0),
     ("printable", 0),
     ("collect", 0),
     ("whole_file", 0),
@@ -137,7 +136,7 @@ fn import_that_climbs_is_noticed() {
 /// The ledger's counters, which must stay readable without the rest of it.
 const STOCK: &str = "src/ledger/stock/";
 /// The only modules of the ledger that they may import.
-const BELOW_STOCK: [&str; 5] = ["stock", "ids", "compact", "planted", "format::page::varint"];
+const BELOW_STOCK: [&str; 4] = ["stock", "ids", "compact", "format::page::varint"];
 
 fn imports_above_stock(file: &Source) -> Vec<String> {
     let is_below = |path: &[String]| {
@@ -165,6 +164,35 @@ fn import_above_stock_is_noticed() {
     ] {
         finds(imports_above_stock, &format!("{STOCK}escrow.rs"), text, count);
     }
+}
+
+/// The ledger's holds, on which its shop is built.
+const HOLDS: &str = "src/ledger/holds/";
+/// The files of [`HOLDS`] that import from the shop. This list may only shrink.
+const TIED_TO_SHOP: [&str; 11] = [
+    "bucket/mod.rs",
+    "bucket/pages.rs",
+    "bucket/retention.rs",
+    "collapse/referral.rs",
+    "collapse/regions.rs",
+    "hold/facts.rs",
+    "hold/options.rs",
+    "hold/paid.rs",
+    "hold/restored.rs",
+    "hold/substitutes.rs",
+    "item/settings.rs",
+];
+
+#[test]
+fn only_the_listed_files_of_holds_import_from_the_shop() {
+    let is_tied = |file: &Source| {
+        file.imports().any(|name| name.segments.get(1).is_some_and(|room| room == "shop"))
+    };
+    let files = sources(&[HOLDS]);
+    let tied = files.iter().filter(|file| is_tied(file));
+    let mut tied = Vec::from_iter(tied.filter_map(|file| file.path.strip_prefix(HOLDS)));
+    tied.sort_unstable();
+    assert_eq!(tied, TIED_TO_SHOP, "move a plain type down into `holds/`");
 }
 
 fn crates_out_of_place(file: &Source) -> Vec<String> {

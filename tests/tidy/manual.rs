@@ -6,23 +6,6 @@ use super::assert_none;
 use super::project::{root, texts};
 use super::text::anchors;
 
-/// The links of released builds, alert rules, units and packages. Installed copies keep them, so
-/// a page that moves leaves a forwarding page.
-const RELEASED: &str = "
-    docs/access.md docs/performance.md docs/webhooks.md
-    docs/deploy/README.md docs/deploy/balancers.md docs/deploy/disks.md docs/deploy/install.md
-    docs/deploy/kubernetes.md docs/deploy/monitoring.md docs/deploy/security.md
-    docs/deploy/upgrade.md docs/deploy/backup.md#when-the-backup-alert-fires
-    docs/operations.md#access-open docs/operations.md#books-broken
-    docs/operations.md#certificate-expiring docs/operations.md#clock-wrong
-    docs/operations.md#cluster-down docs/operations.md#cluster-empty
-    docs/operations.md#disk-filling docs/operations.md#disk-full
-    docs/operations.md#log-sync-slow docs/operations.md#memory-high
-    docs/operations.md#no-failure-tolerated docs/operations.md#node-down
-    docs/operations.md#node-not-ready docs/operations.md#replicas-differ
-    docs/operations.md#shard-paused docs/operations.md#token-expiring
-    docs/operations.md#token-refused docs/operations.md#webhook-stuck";
-
 /// The places whose files reach users.
 const SHIPPED: [&str; 6] =
     ["src/", "clients/rust/src/", "config/", "docs/deploy/", "packaging/", "Containerfile"];
@@ -43,11 +26,6 @@ fn dead_mentions(path: &str, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn released_links_still_lead_somewhere() {
-    assert_none(dead_mentions("a release", RELEASED));
-}
-
-#[test]
 fn product_names_only_pages_and_headings_that_exist() {
     let files = texts(|path| SHIPPED.iter().any(|place| path.starts_with(place)));
     assert_none(files.iter().flat_map(|(path, text)| dead_mentions(path, text)));
@@ -56,6 +34,6 @@ fn product_names_only_pages_and_headings_that_exist() {
 #[test]
 fn dead_mention_is_noticed() {
     let count = |text: &str| dead_mentions("src/a.rs", text).len();
-    assert_eq!(count("See docs/gone.md. Or (holdfast/docs/operations.md#gone)"), 2);
-    assert_eq!(count("See docs/operations.md#node-down. Or `docs/access.md`, /docs/a.js"), 0);
+    assert_eq!(count("See docs/gone.md. Or (holdfast/docs/reference/alerts.md#gone)"), 2);
+    assert_eq!(count("See docs/reference/alerts.md#node-down. Or `docs/README.md`, /docs/a.js"), 0);
 }

@@ -1,34 +1,12 @@
-//! The product gains no hook for a planted bug, and every bug's patch still applies.
+//! Every planted bug's patch still applies, and cites a law.
 
+use super::assert_none;
 use super::patch::{FOLDER, apply};
-use super::project::{PRODUCT, read, root, sources, texts};
+use super::project::{read, root, texts};
 use super::switches::plant;
-use super::{Source, assert_none};
 
-/// The calls of `planted` in the product. This number may only fall.
-const HOOKS: usize = 135;
 const KNOWN_TESTS: &str = "tests/tools/ladder/known.txt";
 const LAWS: &str = "docs/internals/laws.md";
-
-fn hooks(file: &Source) -> usize {
-    let calls = file.uses("planted").filter(|name| name.is_called() && name.before != "fn");
-    calls.filter(|name| name.segments.last().is_some_and(|last| last == "planted")).count()
-}
-
-#[test]
-fn count_of_hooks_does_not_grow() {
-    let files = sources(PRODUCT).into_iter();
-    let count: usize = files.map(hooks).sum();
-    assert!(count <= HOOKS, "{count} hooks, above {HOOKS}: plant the bug as a patch in {FOLDER}");
-    assert_eq!(count, HOOKS, "a hook is gone: lower `HOOKS`");
-}
-
-#[test]
-fn hook_is_counted() {
-    let count = |text| hooks(&Source::new("src/server/a.rs", text));
-    assert_eq!(count("fn f() { planted(A) || matches!(planted::planted(b), true) }"), 2);
-    assert_eq!(count("use a::planted; fn planted() { planted::confession() }"), 0);
-}
 
 #[test]
 fn every_patch_applies_and_names_its_test() {
@@ -50,16 +28,14 @@ fn every_patch_applies_and_names_its_test() {
 
 #[test]
 fn every_bug_cites_a_law_of_the_list() {
-    let (laws, table) = (read(LAWS), read("src/ledger/planted/table.rs"));
+    let laws = read(LAWS);
     let patches = texts(|path| path.starts_with(FOLDER) && path.ends_with(".patch"));
-    let of_hooks = Vec::from_iter(table.lines().filter_map(|line| line.split('"').nth(3)));
-    assert!(!of_hooks.is_empty(), "the table has no hook");
     let of_patches = patches.iter().filter_map(|(_, text)| text.lines().next());
     let is_listed = |number: &str| laws.contains(&format!("\n| {number} | **"));
     let cites_laws = |bug: &str| {
         bug.split_once(':').is_some_and(|(numbers, _)| numbers.split(", ").all(is_listed))
     };
-    let faulty = of_patches.chain(of_hooks).filter(|bug| !cites_laws(bug));
+    let faulty = of_patches.filter(|bug| !cites_laws(bug));
     assert_none(faulty.map(|bug| format!("`{bug}`: begin with a law of {LAWS}, as in `2: …`")));
 }
 

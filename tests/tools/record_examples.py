@@ -158,9 +158,8 @@ def found(call: Recorder, urls: list[str]) -> str:
         members.append({"node": node} | call.at(url)("adopt_node", identity))
     for url in urls:
         call.at(url)("begin_cluster", {"members": members})
+    call("upgrade_cluster")
     call("readyz")
-    while (schema := call("read_cluster")["schema"])["active"] < schema["reads"]["newest"]:
-        call("upgrade_cluster")
     return cluster_id
 
 

@@ -16,8 +16,6 @@ pub mod clock;
 #[doc(hidden)]
 pub mod collect;
 #[doc(hidden)]
-pub mod planted;
-#[doc(hidden)]
 pub mod printable;
 #[doc(hidden)]
 pub mod runtime;

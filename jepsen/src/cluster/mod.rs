@@ -268,11 +268,6 @@ impl Cluster {
         self.roster.members()
     }
 
-    /// Returns whether a member runs another build than the newest.
-    pub(crate) fn has_older_build(&self) -> bool {
-        self.ids().into_iter().any(|id| self.node(id).build + 1 < self.plan.binaries.len())
-    }
-
     /// Returns the kind of the nodes' disks.
     pub(crate) fn medium(&self) -> Option<DiskKind> {
         self.nodes.values().next().map(|node| node.disk.medium)

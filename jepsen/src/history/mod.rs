@@ -325,8 +325,6 @@ value! {
     buckets: u64;
     regions: serde_json::Value;
     local_regions: bool;
-    /// The schema version that the cluster wrote before it got an item with local regions.
-    schema: u64;
     includes: Vec<Value>;
     delta: i64;
     /// Whether an adjustment raises the floor of its `region`.

@@ -44,27 +44,15 @@ fn each_law_of_spread_items_has_a_minimum() {
 }
 
 #[test]
-fn refusals_in_local_regions_have_a_minimum_from_schema_version_11_on() {
+fn refusals_in_local_regions_have_a_minimum() {
     let wanted = profile::named("thin").expect("a profile").minimums;
-    let is_met = |history: &History, schema| {
-        let orders = OrderSupport { schema, ..OrderSupport::default() };
-        let coverage =
-            Coverage { workloads: vec![Workload::Regions], orders, ..Coverage::default() };
+    let is_met = |history: &History| {
+        let coverage = Coverage { workloads: vec![Workload::Regions], ..Coverage::default() };
         let minimums = coverage.minimums(history, &check::judge(history), &wanted);
         minimums.iter().find(|it| it.name == "refusals in local regions").map(|it| it.met)
     };
-    assert_eq!(is_met(&super::local_regions::history(), 11), Some(true));
-    assert_eq!([10, 11].map(|schema| is_met(&regions::history(), schema)), [None, Some(false)]);
-}
-
-#[test]
-fn floors_at_rest_have_no_minimum_beside_an_older_build() {
-    let workloads = vec![Workload::ReLayout];
-    let coverage = Coverage { workloads, has_older_build: true, ..Coverage::default() };
-    let (history, thin) = (History::default(), profile::named("thin").expect("a profile"));
-    let minimums = coverage.minimums(&history, &check::judge(&history), &thin.minimums);
-    assert!(minimums.iter().all(|minimum| minimum.name != "checks of floors at rest"));
-    assert!(coverage.unjudged_floors().is_some());
+    assert_eq!(is_met(&super::local_regions::history()), Some(true));
+    assert_eq!(is_met(&regions::history()), Some(false));
 }
 
 #[test]
@@ -144,18 +132,8 @@ fn tool_that_fails_twice_and_never_works_misses_a_minimum() {
 fn every_feature_of_orders_has_a_minimum_or_is_reported_as_skipped() {
     let history = orders::history();
     let (report, wanted) = (check::judge(&history), profile::named("fast").expect("a profile"));
-    let clusters = [
-        (4, true, 10, 0),
-        (4, true, 9, 1),
-        (4, true, 8, 2),
-        (1, false, 8, 1),
-        (4, false, 8, 2),
-        (1, false, 7, 2),
-        (4, false, 7, 3),
-    ];
-    for (shards, is_shop, schema, lines) in clusters {
-        let (workloads, orders) =
-            (vec![Workload::Orders], OrderSupport { shards, is_shop, schema });
+    for (shards, is_shop, lines) in [(4, true, 0), (1, false, 1), (4, false, 2)] {
+        let (workloads, orders) = (vec![Workload::Orders], OrderSupport { shards, is_shop });
         let coverage = Coverage { workloads, orders, ..Coverage::default() };
         let minimums = coverage.minimums(&history, &report, &wanted.minimums);
         let is_met =
@@ -182,7 +160,7 @@ fn orders_count_as_tested_only_after_a_check_of_each_law() {
 fn changes_count_as_tested_only_after_a_check_of_each_law_on_a_cluster_that_has_them() {
     let wanted = profile::named("thin").expect("a profile").minimums;
     let is_met = |history: &History, shards| {
-        let orders = OrderSupport { shards, is_shop: false, schema: 8 };
+        let orders = OrderSupport { shards, is_shop: false };
         let coverage =
             Coverage { workloads: vec![Workload::Orders], orders, ..Coverage::default() };
         let minimums = coverage.minimums(history, &check::judge(history), &wanted);

@@ -12,7 +12,6 @@ use crate::check::{self, Property};
 use crate::history::Kind::{Fail, Info, Ok};
 use crate::history::{Action, Event, History, HoldRow, HoldState, LineRow, Value};
 use crate::workload::Workload;
-use crate::workload::spread::POOL_VERSION;
 
 const TICKET: &str = "ticket";
 
@@ -32,7 +31,6 @@ fn definition() -> Value {
         total: Some(10),
         regions: Some(json!({"eu": {"quota": 2, "floor": 0}, "us": {"quota": 8, "floor": 3}})),
         local_regions: Some(true),
-        schema: Some(POOL_VERSION),
         ..Value::default()
     }
 }
@@ -132,12 +130,4 @@ fn refusal_of_another_line_or_after_a_write_off_is_not_judged() {
     let mut history = shop_history();
     edit(&mut history, "late", |e| e.value.restock = Some(false));
     assert_eq!(judged(&history), (1, 0));
-}
-
-#[test]
-fn local_regions_of_an_older_schema_version_are_not_judged() {
-    let mut history = history();
-    assert_eq!(judged(&history), (4, 0));
-    edit(&mut history, "create", |e| e.value.schema = Some(POOL_VERSION - 1));
-    assert_eq!(judged(&history), (0, 0));
 }

@@ -4,7 +4,6 @@
 mod changes;
 mod collapse;
 mod coverage;
-mod detection;
 mod floors;
 mod local_regions;
 mod majority;

@@ -5,8 +5,6 @@ use crate::group::{ClientGroup, SharedHold};
 use crate::history::{Action, Value};
 use crate::worker::{Worker, scope_of};
 
-/// The first schema version with collapses.
-pub(super) const SCHEMA_VERSION: u64 = 9;
 /// The buyers who come again. They are few, so that they reach their limits before the collapse.
 const REGULARS: u64 = 3;
 

@@ -24,16 +24,12 @@ mod waiting;
 mod warehouse;
 
 use crate::group::{ClientGroup, SharedHold};
-use crate::hall;
 use crate::history::{Action, HoldRow, Value};
 use crate::wire::Completion;
 use crate::worker::{Placed, Worker, placements};
 
 /// The lifetime of holds that must not expire during a run.
 pub(crate) const LONG_MS: u64 = 24 * 3_600_000;
-
-/// The first schema version with ships, counts, replacements and bundles.
-const STOCK_KEEPING_VERSION: u64 = 6;
 
 /// A pattern of client operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -184,23 +180,6 @@ impl Workload {
         self != Workload::Buckets || shards > 1
     }
 
-    /// Returns the schema version that it needs, or 0 if any will do.
-    pub(crate) fn schema_version(self) -> u64 {
-        if self == Workload::Orders {
-            orders::SCHEMA_VERSION
-        } else if self == Workload::OldOrders {
-            old_orders::SCHEMA_VERSION
-        } else if self == Workload::Collapse {
-            collapse::SCHEMA_VERSION
-        } else if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
-            STOCK_KEEPING_VERSION
-        } else if matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting) {
-            hall::SCHEMA_VERSION
-        } else {
-            0
-        }
-    }
-
     /// Returns whether a request or an item belongs to this workload.
     pub(crate) fn owns(self, value: &Value) -> bool {
         value.workload.as_deref() == Some(self.name())
@@ -215,14 +194,6 @@ impl Workload {
         } else {
             bundles::parts(item)
         }
-    }
-
-    /// Returns a required route that older builds may lack.
-    pub(crate) fn needs(self) -> Option<&'static str> {
-        if self == Workload::OldOrders {
-            return Some("/admin/v1/history");
-        }
-        (self == Workload::ReLayout).then_some("/v1/items/{item}/layout")
     }
 
     /// Returns the number of refusals after which the next item is created.

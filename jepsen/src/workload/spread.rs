@@ -22,11 +22,6 @@ const FIRST_READINGS: u32 = 12;
 const LARGE_QUANTITY: u64 = 4;
 /// The holds that are released before an item's rest is bought.
 const RELEASED_AT_LAST: usize = 3;
-/// The first schema version with protected deliveries.
-const DELIVERY_VERSION: u64 = 10;
-/// The first schema version in which a local region borrows inside the entry that needs the units.
-pub(crate) const POOL_VERSION: u64 = 11;
-
 /// Gives an item two regions with floors.
 pub(super) fn with_regions(plain: Value, eu_buckets: u64) -> Value {
     let regions = json!({
@@ -38,11 +33,11 @@ pub(super) fn with_regions(plain: Value, eu_buckets: u64) -> Value {
 
 /// Makes the regions of one item in five local, beginning with the first. That period shares no
 /// factor with those of the buyers and the deliveries.
-pub(crate) fn local_at_times(item: Value, generation: u64, schema: u64) -> Value {
-    if !Workload::Regions.owns(&item) || schema < POOL_VERSION || generation % 5 != 1 {
+pub(crate) fn local_at_times(item: Value, generation: u64) -> Value {
+    if !Workload::Regions.owns(&item) || generation % 5 != 1 {
         return item;
     }
-    Value { local_regions: Some(true), schema: Some(schema), ..with_regions(item, 1) }
+    Value { local_regions: Some(true), ..with_regions(item, 1) }
 }
 
 pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value, regions: &[&str]) {
@@ -99,7 +94,7 @@ pub(super) async fn watched_turn(
 pub(super) async fn regions_turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     let regions: [&[&str]; 3] = [&["eu", "us"], &["us"], &["eu"]];
     let (generation, is_new) = group.generation();
-    let gets_deliveries = group.orders.schema >= DELIVERY_VERSION && generation % 2 == 0;
+    let gets_deliveries = generation % 2 == 0;
     if gets_deliveries && !is_new && worker.rng.percent(4) {
         return Box::pin(deliver(worker, item)).await;
     }

@@ -70,10 +70,9 @@ impl FoundingChoice {
 }
 
 /// Refuses a node that could not sell in the new cluster, before the first one is adopted.
-pub(super) fn require_schema(nodes: &[String], views: &[Option<NodeView>]) -> Result<(), CliError> {
+pub(super) fn require_schema(nodes: &[String], views: &[NodeView]) -> Result<(), CliError> {
     let needed = SchemaVersion::OLDEST_SERVED.0;
-    let reads = |view: &Option<NodeView>| view.as_ref().map_or(1, NodeView::newest_schema);
-    let older = nodes.iter().zip(views).find(|(_, view)| reads(view) < needed);
+    let older = nodes.iter().zip(views).find(|(_, view)| view.newest_schema() < needed);
     older.map_or(Ok(()), |(url, _)| {
         Err(CliError::Usage(format!(
             "a new cluster needs schema version {needed}, which {url} does not read. Install this \

@@ -173,12 +173,12 @@ pub(super) async fn initialise(
     let offered = plan_file.exists();
     let bar = spinner("contacting the nodes");
     let views = views(&clients).await?;
-    let known: Vec<_> = views.iter().map(|view| view.as_ref()?.cluster_id.clone()).collect();
+    let known: Vec<_> = views.iter().map(|view| view.cluster_id.clone()).collect();
     let founded = existing_cluster(&known, offered)
         .map_err(|failure| wiped::lost_member(nodes, &views).unwrap_or(failure))?;
     if let Some(cluster_id) = founded {
         bar.finish_and_clear();
-        let views: Vec<&NodeView> = views.iter().flatten().collect();
+        let views: Vec<&NodeView> = views.iter().collect();
         let homes = check_same_cluster(&views, choice.shards, choice.rule)?;
         wait_for_leaders(&clients).await?;
         return Ok(InitResult { cluster_id, homes, is_new: false });
@@ -201,7 +201,7 @@ pub(super) async fn initialise(
     let begin = json!(Begin { members });
     // Running nodes go first: they know each member's log and refuse if one was wiped since. Empty
     // nodes would otherwise form a second cluster.
-    let runs = |view: &Option<NodeView>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
+    let runs = |view: &NodeView| !view.nodes.is_empty();
     let (running, new): (Vec<_>, Vec<_>) =
         clients.iter().zip(&views).partition(|(_, view)| runs(view));
     for ((url, client), _) in &running {
@@ -219,17 +219,12 @@ pub(super) async fn initialise(
 }
 
 /// Fetches each node's view of its cluster.
-async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<NodeView>>, CliError> {
+async fn views(clients: &[(&str, Client)]) -> Result<Vec<NodeView>, CliError> {
     let mut views = Vec::new();
     for (url, client) in clients {
-        let (result, last) = client.get_with_last_problem("/admin/v1/cluster").await;
-        views.push(match result {
-            Ok(response) => Some(decode(url, response.body)?),
-            // An empty node may have no view yet.
-            Err(CallError::Refused(problem)) if problem.status == 404 => None,
-            Err(_) if last.is_some_and(|it| it.slug == "not-serving" && !it.is_loading()) => None,
-            Err(e) => return Err(CliError::Unavailable(format!("cannot query {url}: {e}"))),
-        });
+        let failed = |cause| CliError::Unavailable(format!("cannot query {url}: {cause}"));
+        let response = client.get("/admin/v1/cluster").await.map_err(failed)?;
+        views.push(decode(url, response.body)?);
     }
     Ok(views)
 }

@@ -30,13 +30,11 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
 }
 
 /// Finds an empty node whose address another of these nodes lists as a member.
-pub(super) fn lost_member(nodes: &[String], views: &[Option<NodeView>]) -> Option<CliError> {
-    let has_cluster =
-        |view: &Option<NodeView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
-    let empty = nodes.iter().zip(views).filter(|(_, view)| !has_cluster(view));
+pub(super) fn lost_member(nodes: &[String], views: &[NodeView]) -> Option<CliError> {
+    let empty = nodes.iter().zip(views).filter(|(_, view)| view.cluster_id.is_none());
     let empty: Vec<&str> = empty.map(|(url, _)| address_of(url)).collect();
     nodes.iter().zip(views).find_map(|(url, view)| {
-        let wiped = view.as_ref()?.nodes.iter().find(|node| empty.contains(&&*node.http_addr))?;
+        let wiped = view.nodes.iter().find(|node| empty.contains(&&*node.http_addr))?;
         Some(lost(&wiped.http_addr, wiped.id, url))
     })
 }
@@ -64,11 +62,10 @@ mod tests {
             [1, 2].map(|id| Node { id, http_addr: format!("h:{id}"), ..Node::default() }).to_vec();
         let member =
             NodeView { cluster_id: Some("c".to_owned()), node: 1, nodes, ..NodeView::default() };
-        for empty in [None, Some(NodeView::default())] {
-            let message = lost_member(&urls, &[Some(member.clone()), empty]).expect("a failure");
-            assert!(message.to_string().contains("node replace 2 --url http://h:1"), "{message}");
-        }
-        assert!(lost_member(&urls, &[Some(member.clone()), Some(member)]).is_none());
-        assert!(lost_member(&urls, &[None, None]).is_none());
+        let message = lost_member(&urls, &[member.clone(), NodeView::default()]);
+        let message = message.expect("a failure").to_string();
+        assert!(message.contains("node replace 2 --url http://h:1"), "{message}");
+        assert!(lost_member(&urls, &[member.clone(), member]).is_none());
+        assert!(lost_member(&urls, &[NodeView::default(), NodeView::default()]).is_none());
     }
 }

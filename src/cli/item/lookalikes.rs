@@ -13,7 +13,6 @@ use unicode_normalization::UnicodeNormalization;
 use crate::CliError;
 use crate::item::outline::ListedName;
 use crate::item::sheet::cells::is_digits;
-use crate::item::sheet::encoding::windows_1252_byte;
 use crate::item::sheet::list::SheetRow;
 use crate::request::for_each_listed;
 use crate::response::decode;
@@ -92,8 +91,7 @@ impl<'a> Lookalikes<'a> {
 /// Returns the same text for names that look alike.
 pub(super) fn skeleton(name: &str) -> String {
     // UTF-8 that was read as Windows-1252 has become `CafÃ©`.
-    let bytes: Option<Vec<u8>> = name.chars().map(windows_1252_byte).collect();
-    let repaired = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+    let repaired = holdfast_ledger::shop::paid::decoded_again(name);
     let letters = repaired.as_deref().unwrap_or(name).trim_start_matches('\'').nfkd();
     let mut text = String::with_capacity(name.len());
     let mut is_separated = false;
@@ -144,7 +142,10 @@ fn as_day(text: &str) -> Option<String> {
 /// with such a spelling in common need not look alike.
 fn damaged(name: &str) -> Vec<String> {
     if !name.is_ascii() {
-        let kept = |c| windows_1252_byte(c).map_or('?', |_| c);
+        let kept = |c: char| {
+            let (_, _, is_lossy) = encoding_rs::WINDOWS_1252.encode(c.encode_utf8(&mut [0; 4]));
+            if is_lossy { '?' } else { c }
+        };
         return vec![name.chars().map(kept).collect()];
     }
     let digits = name.trim_start_matches('0');

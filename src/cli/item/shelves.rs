@@ -39,11 +39,6 @@ impl ShelfReading {
     /// Returns the item's name and its figures.
     fn of(body: &Value) -> Result<(String, ShelfReading), CliError> {
         let stock = decode_stock(body)?;
-        if body.get("shipped").and(body.get("revision")).is_none() {
-            let message = "the cluster does not report `shipped` and `revision`, so it cannot take \
-                           counts: upgrade it";
-            return Err(CliError::Usage(message.to_owned()));
-        }
         let reading = ShelfReading {
             on_hand: stock.on_hand,
             allowance: stock.allowance.unwrap_or(0),

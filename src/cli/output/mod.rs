@@ -18,6 +18,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use comfy_table::{ContentArrangement, Table, presets};
+use encoding_rs::Encoding;
 use holdfast_client::api::SchemaRange;
 use serde_json::{Value, json};
 
@@ -71,11 +72,21 @@ const FIRST: [&str; 32] = [
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Console {
     json: bool,
+    /// The encoding of the CSV files that the user gives.
+    encoding: &'static Encoding,
 }
 
 impl Console {
     pub(super) fn new(json: bool) -> Console {
-        Console { json }
+        Console { json, encoding: encoding_rs::UTF_8 }
+    }
+
+    pub(super) fn reading(self, encoding: &'static Encoding) -> Console {
+        Console { encoding, ..self }
+    }
+
+    pub(super) fn encoding(self) -> &'static Encoding {
+        self.encoding
     }
 
     pub(super) fn is_json(self) -> bool {

@@ -306,7 +306,8 @@ mod tests {
         ] {
             let (mut survey, cluster_id) =
                 (OldClusterSurvey::default(), cluster.map(str::to_owned));
-            let answer = NodeView { cluster_id, node, shards, ..Default::default() };
+            let lineage = (cluster == Some("recovered")).then(|| "ours".to_owned());
+            let answer = NodeView { cluster_id, lineage, node, shards, ..Default::default() };
             survey.note(&left(), "ours", "h:2".to_owned(), answer);
             let objection = survey.objection(&left(), RecoverOverrides::default());
             assert_eq!(objection.is_some(), refused, "{survey:?}");

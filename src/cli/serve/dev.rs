@@ -6,7 +6,6 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use holdfast_ledger::planted;
 use holdfast_server::config::NodeConfig;
 use holdfast_server::http;
 use holdfast_server::node::Node;
@@ -61,9 +60,6 @@ async fn serve(
     global: GlobalArgs,
 ) -> Result<(), CliError> {
     let console = global.console();
-    if let Some(confession) = planted::confession() {
-        console.message(&confession);
-    }
     allocator::configure(&config.memory);
     // The handlers come first, so that no signal leaves the directory behind.
     let mut signals = StopSignals::listen()?;

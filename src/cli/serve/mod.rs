@@ -50,7 +50,7 @@ pub(super) struct Serve {
     /// variables are ignored.
     #[arg(long, conflicts_with = "join")]
     dev: bool,
-    /// With --dev: found a shop, which is the default. `--set cluster.homes=item` is the other kind.
+    /// With --dev: found a shop, the default. `--set cluster.homes=item` is the other kind.
     #[arg(long, requires = "dev")]
     shop: bool,
     /// With --dev: the number of shards, like `--set cluster.shards=N`.
@@ -168,9 +168,6 @@ fn run_node(
     stop_delay: Duration,
 ) -> Result<(), CliError> {
     super::block_on(async {
-        if let Some(confession) = holdfast_ledger::planted::confession() {
-            stderr::write_line(format!("{confession}\n").into_bytes());
-        }
         // An absolute path in the log reveals a start in the wrong working directory.
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
         let version = super::version();

@@ -85,11 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_decide_only_without_a_kind() {
+    fn kind_decides_and_not_the_words() {
         let read = |body: Value| serde_json::from_value::<StatusAlert>(body).expect("an alert");
         let what = "shard 0: no leader is known to node 1";
         assert!(read(json!({"kind": "no-quorum"})).is_about_quorum());
-        assert!(read(json!({"what": what})).is_about_quorum());
         assert!(!read(json!({"what": what, "kind": "new", "severity": "new"})).is_about_quorum());
         let silent = read(json!({"kind": "silent-node", "silent_node": 2}));
         let member = |id| Node { id, ..Node::default() };

@@ -140,6 +140,7 @@ impl Status {
             outage.extend(stalls.map(|one| one.what.clone()));
             outage.extend(shortage::stopped_shards(&cluster, &views));
         }
+        outage.extend(schema::alert(&cluster).map(|alert| alert.what));
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
         }

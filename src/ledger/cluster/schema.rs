@@ -43,8 +43,6 @@ impl SchemaVersion {
     pub const OLDEST_SERVED: SchemaVersion = SchemaVersion(11);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
-    /// The first in which an invitation may be for one region.
-    pub const REGION_INVITED: SchemaVersion = SchemaVersion(2);
     /// The first with manual transfers.
     pub const MOVE_BY_HAND: SchemaVersion = SchemaVersion(2);
     /// The first with packed rows of placements in entries.
@@ -55,23 +53,6 @@ impl SchemaVersion {
     pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
     /// The first in which a deletion may depend on a revision.
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
-    /// Leaders return the timings of traced requests.
-    pub const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
-    /// The first with tokens, webhooks, seats, carts, waiting lists and draws.
-    pub const FIFTH: SchemaVersion = SchemaVersion(5);
-    /// The first with tagged values, shipments, counts, replacements and bundles.
-    pub const SIXTH: SchemaVersion = SchemaVersion(6);
-    /// The first with returns after shipment, an item's retention, and paid sales.
-    pub const SEVENTH: SchemaVersion = SchemaVersion(7);
-    /// The first in which the key of an order keeps its verdict as long as a sale.
-    pub const EIGHTH: SchemaVersion = SchemaVersion(8);
-    /// The first in which an order knows its exchanged units and its erased lines.
-    pub const NINTH: SchemaVersion = SchemaVersion(9);
-    /// The first in which a line is local in any region whose only bucket is on the home shard.
-    pub const TENTH: SchemaVersion = SchemaVersion(10);
-    /// The first in which the regions of one shard share a shelf.
-    pub const ELEVENTH: SchemaVersion = SchemaVersion(11);
-
     /// Returns the message for a change that needs a newer version than this active one.
     pub fn lacks(self, needs: SchemaVersion) -> String {
         format!(

@@ -121,9 +121,9 @@ impl Handler for Adjust {
 
     fn since(adjust: &Self) -> SchemaVersion {
         if adjust.protect.is_some() {
-            SchemaVersion::TENTH
+            SchemaVersion(10)
         } else if adjust.only_free {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         } else {
             adjust.change.since()
         }

@@ -55,7 +55,7 @@ impl Handler for AdjustMany {
 
     fn since(many: &Self) -> SchemaVersion {
         if many.changes.iter().any(|it| it.region.is_some() || it.protect.is_some()) {
-            return SchemaVersion::ELEVENTH;
+            return SchemaVersion(11);
         }
         SchemaVersion::FIRST
     }

@@ -13,12 +13,12 @@ use super::prelude::*;
 use crate::format::page::tagged::is_default;
 use crate::format::page::value;
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::unit_ids::UnitIds;
 use crate::holds::record::{HoldOperation, OperationReceipt};
 use crate::shop::cart::WholeLine;
 use crate::shop::order::change::{OrderChangePlan, SECOND_ORDER};
 use crate::shop::order::typed::HoldKind;
 use crate::shop::order::{Carried, ORDER_LINES_MAX};
-use crate::shop::seats::UnitIds;
 
 /// Returns units of an order's lines and appends further lines: all of it, or nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,10 +83,10 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
 
     fn since(change: &Box<Self>) -> SchemaVersion {
         if change.exhausted.is_some() {
-            return SchemaVersion::TENTH;
+            return SchemaVersion(10);
         }
         let has_facts = change.carried.is_some() || !change.referrals.is_empty();
-        if has_facts { SchemaVersion::NINTH } else { SchemaVersion::EIGHTH }
+        if has_facts { SchemaVersion(9) } else { SchemaVersion(8) }
     }
 
     fn destination(change: &Box<Self>) -> Destination<'_> {

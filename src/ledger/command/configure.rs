@@ -32,7 +32,7 @@ impl Handler for Configure {
     fn since(configure: &Self) -> SchemaVersion {
         // The released settings reach a copy even while its leader lags on shard 0.
         let since = configure.definition.since();
-        if since > SchemaVersion::SIXTH { since } else { SchemaVersion::default() }
+        if since > SchemaVersion(6) { since } else { SchemaVersion::default() }
     }
 
     fn destination(_: &Self) -> Destination<'_> {

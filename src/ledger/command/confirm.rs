@@ -4,8 +4,8 @@ use super::prelude::*;
 use crate::holds::hold::buyer_limit::check_buyer;
 use crate::holds::hold::transitions::{HoldEffect, HoldRef, Transition};
 use crate::holds::key::hashes::optional_text;
+use crate::holds::record::unit_ids::UnitIds;
 use crate::holds::record::{HoldOperation, RecordStatus};
-use crate::shop::seats::UnitIds;
 
 /// Turns held units into sold ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl Handler for Confirm {
     type Plan = Transition;
 
     fn since(confirm: &Self) -> SchemaVersion {
-        if confirm.units.is_some() { SchemaVersion::FIFTH } else { SchemaVersion::FIRST }
+        if confirm.units.is_some() { SchemaVersion(5) } else { SchemaVersion::FIRST }
     }
 
     fn destination(confirm: &Self) -> Destination<'_> {
@@ -105,10 +105,7 @@ impl Confirm {
         let rule = "must be left out for an order, which is sold whole: edit it to sell less";
         require(hold.order().is_none() || confirm.quantity.is_none(), "quantity", rule)?;
         let record = hold.record;
-        let mut status = record.status_at(ledger.context.now.0);
-        if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
-            status = RecordStatus::Held;
-        }
+        let status = record.status_at(ledger.context.now.0);
         let units = confirm.quantity.unwrap_or(record.quantity);
         match status {
             RecordStatus::Held => {}
@@ -148,9 +145,7 @@ impl Ledger {
             self.plan_late_lines(order)?;
         }
         self.check_on_sale(hold.item, hold.location.region)?;
-        if !planted(Fault::ReacquireSkipsWindow) {
-            self.check_sale_window(hold.item)?;
-        }
+        self.check_sale_window(hold.item)?;
         check_buyer(hold.item, hold.record.buyer)?;
         if hold.item.is_dormant(hold.bucket.key) {
             return refuse(Refusal::InsufficientStock { available: 0 });

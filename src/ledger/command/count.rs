@@ -52,9 +52,9 @@ impl Handler for Count {
 
     fn since(count: &Self) -> SchemaVersion {
         if count.promised_elsewhere.is_some() {
-            return SchemaVersion::TENTH;
+            return SchemaVersion(10);
         }
-        count.shipped_elsewhere.map_or(SchemaVersion::SIXTH, |_| SchemaVersion::NINTH)
+        count.shipped_elsewhere.map_or(SchemaVersion(6), |_| SchemaVersion(9))
     }
 
     fn destination(count: &Self) -> Destination<'_> {

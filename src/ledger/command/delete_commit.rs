@@ -20,7 +20,7 @@ impl Handler<Delete> for DeleteCommit {
             return refuse(Refusal::NotAnswered { shards });
         }
         let held = ledger.held_known(key);
-        if held > 0 && !planted(Fault::DeletesHeld) {
+        if held > 0 {
             return refuse(Refusal::OpenHolds { held });
         }
         Ok(key)

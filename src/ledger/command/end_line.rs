@@ -49,9 +49,7 @@ impl Ledger {
         is_sold: bool,
     ) -> Option<RecordAddress> {
         let Some(sequence) = location.sequence else {
-            if !planted(Fault::LateLineHeld) {
-                self.void_key(location, Some(buyer), key);
-            }
+            self.void_key(location, Some(buyer), key);
             return None;
         };
         let at = RecordAddress { bucket: location.bucket, slot: location.slot, sequence };

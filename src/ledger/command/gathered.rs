@@ -1,9 +1,9 @@
 //! Ends a cart's gathering. Only the first decision counts: two attempts may disagree.
 
 use super::prelude::*;
+use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::CartPart;
 
 /// Gives a gathering cart its full lifetime if it `has_all` its lines, and ends it otherwise.
 /// Answers with the cart.
@@ -34,8 +34,7 @@ impl Handler for Gathered {
     fn check(gathered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let hold = ledger.hold(&gathered.cart, &gathered.tenant)?;
         let is_held = hold.record.status_at(ledger.now().0) == RecordStatus::Held;
-        let is_open =
-            |cart: &CartPart| is_held && (!cart.is_gathered || planted(Fault::GatheredTwice));
+        let is_open = |cart: &CartPart| is_held && !cart.is_gathered;
         let Some(mut cart) = hold.record.parts.get().filter(is_open) else {
             return ledger.already_done(&hold);
         };

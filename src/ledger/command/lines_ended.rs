@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use crate::holds::record::RecordStatus;
+use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::CartPart;
 
 /// Lets a cart be forgotten and its item be deleted. Callers see no change in the cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

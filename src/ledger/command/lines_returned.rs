@@ -25,7 +25,7 @@ impl Handler for LinesReturned {
     type Plan = (RecordAddress, OwnedParts);
 
     fn since(returned: &Self) -> SchemaVersion {
-        if returned.came_back > 0 { SchemaVersion::SEVENTH } else { SchemaVersion::SIXTH }
+        if returned.came_back > 0 { SchemaVersion(7) } else { SchemaVersion(6) }
     }
 
     fn destination(returned: &Self) -> Destination<'_> {
@@ -37,7 +37,7 @@ impl Handler for LinesReturned {
         let is_open = |debt: &ReturnDebt| {
             let came_back = hold.record.parcel_totals().units();
             let is_all = debt.owed == returned.owed && came_back == returned.came_back;
-            !debt.is_delivered && (is_all || planted(Fault::LateReturnReceipt))
+            !debt.is_delivered && is_all
         };
         let Some(debt) = hold.record.parts.get().filter(is_open) else {
             return ledger.already_done(&hold);

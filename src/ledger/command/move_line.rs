@@ -4,8 +4,8 @@
 //! would miss its `EndLine`; and a refusal would send a paid buyer away while stock is free.
 
 use super::prelude::*;
+use crate::holds::record::cart_parts::{BundleLine, CartPart, LineSite};
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{BundleLine, CartPart, LineSite};
 
 /// Changes the line's site in its cart, or in the line of its bundle. Answers with that hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

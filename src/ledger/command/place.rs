@@ -210,7 +210,7 @@ impl Ledger {
     pub(crate) fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
         // Without `..`, a new option does not compile until it has been considered here.
         let PlaceOptions {
-            choice,
+            choice: _,
             wait_ms: _,
             cart,
             replaces: _,
@@ -237,13 +237,7 @@ impl Ledger {
         }
 
         let found = self.locate_placement(hashes, place)?;
-        let (location, item, bucket) = found;
-        if planted(Fault::LimitBeforeKey) {
-            self.grant(location, bucket, place.buyer, item.rules.limit, place.quantity)?;
-        }
-        if planted(Fault::SeatsBeforeKey) {
-            bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
-        }
+        let (location, item, _) = found;
         if let Some(order) = place.order() {
             return self.plan_order(order, found);
         }
@@ -478,7 +472,7 @@ impl Ledger {
         let sequence = bucket.insert(hashes, record, context);
 
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
-        if is_first_receipt && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
+        if is_first_receipt {
             self.schedule_forgetting(location.bucket);
         }
         // An unfinished cart or line is not forgotten, which may move that timer.

@@ -4,7 +4,6 @@ pub(super) use serde::{Deserialize, Serialize};
 
 pub(super) use super::Handler;
 pub(super) use crate::holds::item::*;
-pub(super) use crate::planted::{Fault, planted};
 pub(super) use crate::validate::{
     self, Checked, answer_now, check_retry, check_revision, infeasible, invalid, refuse, require,
 };

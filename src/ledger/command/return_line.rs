@@ -5,8 +5,9 @@ use super::ship::ShipPlan;
 use crate::format::page::tagged::is_default;
 use crate::holds::hold::transitions::{HoldEffect, HoldRef};
 use crate::holds::record::RecordStatus;
+use crate::holds::record::cart_parts::{BundleLine, ReturnTotals};
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{BundleLine, LineRef, ReturnDebt, ReturnTotals, is_line_key};
+use crate::shop::cart::{LineRef, ReturnDebt, is_line_key};
 use crate::shop::order::distant::LineTotals;
 
 /// Brings a line's returned units up to `totals`, as far as they have not shipped. Answers like
@@ -57,13 +58,13 @@ impl Handler for ReturnLine {
 
     fn since(returned: &Self) -> SchemaVersion {
         if returned.of_order.is_some() {
-            SchemaVersion::NINTH
+            SchemaVersion(9)
         } else if returned.bundle_never_ships {
-            SchemaVersion::EIGHTH
+            SchemaVersion(8)
         } else if is_default(&returned.parcels) {
-            SchemaVersion::SIXTH
+            SchemaVersion(6)
         } else {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         }
     }
 
@@ -232,9 +233,7 @@ impl ReturnLine {
             Some(BundleLine::Part(seen)) => (seen, true),
             Some(BundleLine::Bundle(_)) | None => (ReturnTotals::default(), false),
         };
-        let is_repeated = planted(Fault::PartReturnsTwice);
-        let due =
-            if is_repeated { self.totals } else { self.totals.with(seen, u64::saturating_sub) };
+        let due = self.totals.with(seen, u64::saturating_sub);
         let due = self.share_of(hold, due);
         // If too few units are left, the damaged ones come first, so that fewer go on sale.
         let damaged = due.written_off.min(record.unshipped());

@@ -3,11 +3,11 @@
 use super::prelude::*;
 use crate::format::page::tagged::is_default;
 use crate::holds::hold::transitions::{HoldEffect, Transition};
+use crate::holds::record::cart_parts::ReturnTotals;
+use crate::holds::record::unit_ids::UnitIds;
 use crate::holds::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
-use crate::shop::cart::ReturnTotals;
 use crate::shop::order::Carried;
 use crate::shop::order::typed::OrderRef;
-use crate::shop::seats::UnitIds;
 
 /// Brings sold units back to stock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +51,13 @@ impl Handler for Return {
     fn since(returned: &Self) -> SchemaVersion {
         let ReturnOptions { write_off, lines, after_shipment } = returned.options;
         if returned.carried.is_some() {
-            SchemaVersion::NINTH
+            SchemaVersion(9)
         } else if after_shipment || returned.is_orphan {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         } else if write_off || lines {
-            SchemaVersion::SIXTH
+            SchemaVersion(6)
         } else if returned.units.is_some() {
-            SchemaVersion::FIFTH
+            SchemaVersion(5)
         } else {
             SchemaVersion::FIRST
         }

@@ -15,7 +15,7 @@ impl Handler for SetLimits {
     type Plan = ();
 
     fn since(set: &Self) -> SchemaVersion {
-        set.change.history_ms.map_or(SchemaVersion::SIXTH, |_| SchemaVersion::EIGHTH)
+        set.change.history_ms.map_or(SchemaVersion(6), |_| SchemaVersion(8))
     }
 
     fn destination(set: &Self) -> Destination<'_> {

@@ -24,7 +24,7 @@ impl Handler for SetMark {
     fn check(set: &Self, ledger: &Ledger) -> Checked<DrawMark> {
         let Some(draw) = ledger.draw_of(set.item) else { return refuse(Refusal::ItemNotFound) };
         let mark = draw.mark();
-        if set.from != mark.level && !planted(Fault::MarkFalls) {
+        if set.from != mark.level {
             return answer_now(Answer::Noted);
         }
         let rises = set.from < set.to && set.to <= mark.ceiling();

@@ -29,7 +29,7 @@ impl Handler for SetOrderBook {
     type Plan = (Define, DefinePlan);
 
     fn since(set: &Self) -> SchemaVersion {
-        set.hold_for_payment_ms.map_or(SchemaVersion::SEVENTH, |_| SchemaVersion::EIGHTH)
+        set.hold_for_payment_ms.map_or(SchemaVersion(7), |_| SchemaVersion(8))
     }
 
     fn destination(set: &Self) -> Destination<'_> {

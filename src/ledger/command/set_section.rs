@@ -43,7 +43,7 @@ impl Handler for SetSection {
     type Plan = SectionChange;
 
     fn since(set: &Self) -> SchemaVersion {
-        if set.clears_on_request { SchemaVersion::SIXTH } else { set.record.since() }
+        if set.clears_on_request { SchemaVersion(6) } else { set.record.since() }
     }
 
     fn destination(set: &Self) -> Destination<'_> {
@@ -74,7 +74,7 @@ impl Handler for SetSection {
         let revision = &mut section.record.revision;
         *revision = item.record.revision.max(*revision).saturating_add(1);
         let number = known.map_or(sections, |(number, _)| number);
-        let is_new = known.is_none() || planted(Fault::SectionCountsTwice);
+        let is_new = known.is_none();
         Ok(SectionChange { item: key, number, section, is_new })
     }
 
@@ -103,16 +103,14 @@ impl Handler for SetSection {
 impl SetSection {
     /// Checks a new plan for an existing section, and completes it from the old one.
     fn check_change(&self, old: &Section, new: &mut Section) -> Checked<()> {
-        if !planted(Fault::SeatsRenumbered) {
-            new.check_same_units(old).or_else(refuse)?;
-        }
+        new.check_same_units(old).or_else(refuse)?;
         let revision = old.record.revision;
         new.record.revision = revision;
         if self.keeps_blocked {
             new.record.blocked.clone_from(&old.record.blocked);
         }
         let keeps_marks = self.record.on_request.is_empty() && !self.clears_on_request;
-        if keeps_marks && !old.record.on_request.is_empty() && !planted(Fault::OnRequestDropped) {
+        if keeps_marks && !old.record.on_request.is_empty() {
             new.keep_on_request(old);
         }
         if new.record == old.record {
@@ -121,7 +119,7 @@ impl SetSection {
         }
         match &self.if_revision {
             None => answer_now(Answer::Section(Box::new(SectionReply::NeedsRevision))),
-            Some(read) if read.contains(&revision) || planted(Fault::LateBlock) => Ok(()),
+            Some(read) if read.contains(&revision) => Ok(()),
             Some(_) => refuse(Refusal::RevisionMismatch { revision }),
         }
     }
@@ -139,5 +137,5 @@ fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checke
     let mut records = (0..slots).filter_map(|at| bucket.slot(at)).flat_map(|it| it.records_from(0));
     let was_counted = bucket.stock.received() > 0 || records.any(|(_, record)| record.quantity > 0);
     let rule = "has had counted units or holds. Sections need a new item with a total of 0";
-    require(!was_counted || planted(Fault::CountedGetsSeats), "item", rule)
+    require(!was_counted, "item", rule)
 }

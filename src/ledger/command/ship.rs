@@ -46,10 +46,10 @@ impl Handler for Ship {
 
     fn since(ship: &Self) -> SchemaVersion {
         if ship.carried.is_some() {
-            return SchemaVersion::NINTH;
+            return SchemaVersion(9);
         }
         let has_count = ship.line_count.is_some() || ship.unit_count.is_some();
-        if has_count { SchemaVersion::EIGHTH } else { SchemaVersion::SIXTH }
+        if has_count { SchemaVersion(8) } else { SchemaVersion(6) }
     }
 
     fn destination(ship: &Self) -> Destination<'_> {
@@ -123,8 +123,7 @@ impl Ship {
         if shipped > all {
             return infeasible("shipped", Obstacle::Sold(all));
         }
-        if shipped == record.shipped() || (shipped < record.shipped() && !planted(Fault::ShipFalls))
-        {
+        if shipped <= record.shipped() {
             return ledger.already_done(&hold);
         }
         let is_whole = hold.bucket.hall.is_none() || shipped == all;

@@ -45,9 +45,6 @@ impl Handler for Void {
     }
 
     fn apply(void: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
-        if planted(Fault::VoidForgets) {
-            return Answer::Voided { replayed: false };
-        }
         let Some(sequence) = location.sequence else {
             return ledger.void_key(location, void.scope.buyer.as_deref(), &void.scope.key);
         };

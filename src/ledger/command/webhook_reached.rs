@@ -21,7 +21,7 @@ impl Handler for WebhookReached {
     fn check(report: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let WebhookReached { generation, progress } = report;
         let found = ledger.find_webhook(|hook| {
-            (hook.generation == *generation || planted(Fault::WebhookStaleReport))
+            hook.generation == *generation
                 && hook.progress != *progress
                 && progress.cursor.covers(&hook.progress.cursor)
         });

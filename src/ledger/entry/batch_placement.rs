@@ -16,7 +16,6 @@ use crate::holds::hold::id::Tagger;
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::record::encoding::RecordTemplate;
-use crate::planted::{Fault, planted};
 use crate::stock::shift;
 use crate::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
@@ -314,9 +313,7 @@ impl Ledger {
             return None;
         }
         self.check_on_sale(item, region.ordinal).ok()?;
-        if !planted(Fault::RunSkipsWindow) {
-            self.check_sale_window(item).ok()?;
-        }
+        self.check_sale_window(item).ok()?;
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms) {
             return None;
@@ -335,7 +332,7 @@ impl Ledger {
             bucket: bucket.key,
             limit: item.rules.limit,
             buyer_required: item.record.definition.terms.buyer_required
-                || (item.draw_rules().is_some() && !planted(Fault::RunNeedsNoBuyer)),
+                || item.draw_rules().is_some(),
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),
@@ -358,17 +355,17 @@ impl Ledger {
         if bucket.stock.has_earmark() || bucket.stock.pledged() > 0 {
             return true;
         }
-        if bucket.stock.excess() > 0 && !planted(Fault::RunSellsExcess) {
+        if bucket.stock.excess() > 0 {
             return true;
         }
         // The hold must name its units.
         if bucket.hall.is_some() {
             return true;
         }
-        if item.is_bundle() && !planted(Fault::RunSkipsParts) {
+        if item.is_bundle() {
             return true;
         }
-        self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList)
+        self.context.waiting.has(bucket.key)
     }
 }
 

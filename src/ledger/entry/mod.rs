@@ -12,7 +12,6 @@ use self::batch_placement::AnswerSink;
 use crate::format::page::PageId;
 use crate::format::page::value::encode_value_page;
 use crate::format::payload::Unpacked;
-use crate::planted::{Fault, planted};
 use crate::{Answer, Commands, Ledger, LogIndex};
 
 impl Ledger {
@@ -52,11 +51,7 @@ impl Ledger {
         let meta = self.meta();
         self.context.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
         self.context.index = index;
-        self.context.now = if planted(Fault::TimeGoesBack) {
-            batch.stamp()
-        } else {
-            self.context.now.max(batch.stamp())
-        };
+        self.context.now = self.context.now.max(batch.stamp());
         self.context.swept = 0;
         let items_before = self.context.digest.of_items();
         self.begin_entry(batch);

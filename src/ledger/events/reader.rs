@@ -18,10 +18,9 @@ use crate::format::page::value;
 use crate::format::page::varint::VarintReader;
 use crate::holds::hold::replace::Predecessor;
 use crate::holds::hold::view::hold_view;
+use crate::holds::record::cart_parts::LinePart;
+use crate::holds::record::order_parts::AddedBy;
 use crate::holds::record::{HoldOperation, HoldRecord};
-use crate::planted::{Fault, planted};
-use crate::shop::cart::LinePart;
-use crate::shop::order::change::AddedBy;
 use crate::{
     BucketId, BucketRef, HoldId, HoldView, ItemName, ItemNumber, ItemView, RegionOrdinal, ShardId,
     UnixMs,
@@ -236,9 +235,7 @@ impl<'a> EntryEvents<'a> {
                 _ => return None,
             }
         }
-        if !planted(Fault::StepsFollowPath) {
-            self.sort_holds();
-        }
+        self.sort_holds();
         Some(())
     }
 

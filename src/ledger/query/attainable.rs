@@ -1,7 +1,8 @@
 //! The most that a placement could get once every hold has ended, if no operator steps in.
 
 use crate::holds::bucket::Bucket;
-use crate::shop::seats::{UnitChoice, UnitWish};
+use crate::holds::record::unit_ids::UnitChoice;
+use crate::shop::seats::UnitWish;
 use crate::{Ledger, Mode, NameRef, PlaceRef};
 
 /// The bounds on a placement that one shard knows.

@@ -27,7 +27,7 @@ impl StockCounters {
         self.is_out_of_range = false;
     }
 
-    /// Makes available units out of nothing. Only tests and planted bugs call this.
+    /// Makes available units out of nothing. Only tests call this.
     pub(crate) fn corrupt(&mut self, units: u64) {
         self.available = self.available.saturating_add(units);
     }

@@ -7,7 +7,6 @@
 use super::{StockCounters, shift};
 use crate::compact::SmallMap;
 use crate::ids::{BucketId, QUANTITY_MAX};
-use crate::planted::{Fault, planted};
 
 /// A bucket's running totals with one other bucket. They never fall.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -141,7 +140,7 @@ impl StockCounters {
         all_sent: Parcel,
     ) -> Result<Option<Parcel>, TransferRefusal> {
         let pair = self.pair(from);
-        let known = if planted(Fault::AcceptedTwice) { 0 } else { pair.accepted };
+        let known = pair.accepted;
         if all_sent.units <= known {
             return Ok(None);
         }
@@ -162,7 +161,7 @@ impl StockCounters {
     /// Takes in the new part of a checked message. `new` may carry less floor than has arrived, if
     /// the region's floor has fallen meanwhile.
     pub(crate) fn accept(&mut self, from: BucketId, all_sent: Parcel, new: Parcel) {
-        let units = if planted(Fault::StockLost) { 0 } else { new.units };
+        let units = new.units;
         self.add_available(units);
         self.accepted = self.accepted.saturating_add(units);
         self.floor = self.floor.saturating_add(new.floor);

@@ -12,7 +12,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::{SendRequest, StockCounters, TransferRefusal};
-use crate::planted::{Fault, planted};
 
 impl StockCounters {
     /// Returns the stock of a new bucket: no units, and this share of its region's floor.
@@ -43,7 +42,7 @@ impl StockCounters {
         }
         let units_left = self.units_for_floor(due).saturating_sub(unpledged);
         let uncovered = self.floor.saturating_sub(units_left);
-        if uncovered > 0 && !request.is_same_region && !planted(Fault::FloorIgnored) {
+        if uncovered > 0 && !request.is_same_region {
             return Err(TransferRefusal::BelowFloor);
         }
         // A share can exceed the bucket's units. More floor than units would leave the receiver

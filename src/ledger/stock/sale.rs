@@ -3,7 +3,6 @@
 //! The caller has checked that a grant fits. These methods only record it.
 
 use super::{StockCounters, shift};
-use crate::planted::{Fault, planted};
 
 /// The units that one or more holds have taken from their bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -30,11 +29,8 @@ impl StockCounters {
     /// Only the difference moves, so a hold cannot give back more than it has taken.
     #[inline]
     pub(crate) fn replace_taken(&mut self, before: TakenUnits, after: TakenUnits) {
-        let mut given_back = before.sum();
+        let given_back = before.sum();
         let freed = given_back.saturating_sub(after.sum());
-        if planted(Fault::DoubleCredit) {
-            given_back = given_back.saturating_add(freed);
-        }
         self.credit(freed);
         shift(&mut self.available, given_back, after.sum(), &mut self.is_out_of_range);
         shift(&mut self.held, after.held, before.held, &mut self.is_out_of_range);

@@ -10,7 +10,6 @@ use holdfast_ledger::UnixMs;
 use holdfast_ledger::cluster::access::{
     AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState,
 };
-use holdfast_ledger::planted::{Fault, planted};
 use parking_lot::RwLock;
 
 use super::anonymous::AnonymousCallers;
@@ -105,8 +104,7 @@ struct AccessTable {
 
 impl AccessTable {
     fn is_current(&self) -> bool {
-        let is_fresh =
-            |from| suspend::elapsed(from, suspend::now()) < LEASE || planted(Fault::RevokedSells);
+        let is_fresh = |from| suspend::elapsed(from, suspend::now()) < LEASE;
         self.revision >= self.revision_min && self.lease_from.is_some_and(is_fresh)
     }
 }

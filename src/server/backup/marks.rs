@@ -10,7 +10,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, Query, SchemaVersion, UnixMs};
 
 use super::{BackupError, BackupMark, BackupSource, ShardEnd};
@@ -45,7 +44,7 @@ impl MarkMaker {
         let results = join_all(shards.iter().map(|shard| confirm(source, shard, deadline))).await;
         let mut unconfirmed = Vec::new();
         for ((shard, time), is_confirmed) in shards.iter().zip(&mut self.confirmed).zip(results) {
-            if is_confirmed || planted(Fault::MarkUnconfirmed) {
+            if is_confirmed {
                 *time = Some(from);
             } else {
                 unconfirmed.push(shard.shard());
@@ -93,7 +92,7 @@ async fn confirm(source: &BackupSource, shard: &ShardHandle, deadline: Instant) 
         runtime::sleep(RETRY_INTERVAL).await;
     };
     let applied = shard.replica().applied_index();
-    if applied.has_reached(commit.index) || planted(Fault::MarkSkipsReplica) {
+    if applied.has_reached(commit.index) {
         return true;
     }
     shard.replica().awaited.notify_one();

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
 use tokio::sync::watch;
 
@@ -53,10 +52,7 @@ enum DigestVerdict {
 
 /// Compares the reported digests of a group with `voters` voters.
 fn judge(voters: usize, reported: &BTreeMap<NodeId, u128>) -> DigestVerdict {
-    if planted(Fault::DigestsAlike) {
-        return DigestVerdict::Alike;
-    }
-    let majority = if planted(Fault::MinorityRules) { voters / 2 } else { voters / 2 + 1 };
+    let majority = voters / 2 + 1;
     let mut counts: BTreeMap<u128, usize> = BTreeMap::new();
     for digest in reported.values() {
         *counts.entry(*digest).or_default() += 1;

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::events::{EventCursor, EventPosition};
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{NodeId, ROSTER_SHARD, ShardId};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -237,7 +236,7 @@ impl EventFeed {
     /// node that is cut off would otherwise look like a quiet shop.
     fn is_current(&self, cut_off_since: &mut Option<Instant>) -> Result<bool, FeedError> {
         let cut_off = self.freshness.stale_shard();
-        let Some(shard) = cut_off.filter(|_| !planted(Fault::CutOffIsQuiet)) else {
+        let Some(shard) = cut_off else {
             *cut_off_since = None;
             return Ok(true);
         };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_ledger::ShardId;
 use holdfast_ledger::events::{EntryEvents, EventFilter, EventPosition, LedgerEvent};
-use holdfast_ledger::planted::{Fault, planted};
 use serde::{Deserialize, Serialize};
 
 use super::page::{FeedEvent, PAGE_BYTES_MAX};
@@ -98,10 +97,7 @@ impl EventScanner {
         let scanner = self.clone();
         let request = request.clone();
         let scan = move || scanner.scan_blocks(&shard, &request, quiet.through);
-        match self.worker.run(scan).await? {
-            Ok(ScanOutcome::Missing) if planted(Fault::HoleSkipped) => Ok(skipped),
-            outcome => outcome,
-        }
+        self.worker.run(scan).await?
     }
 
     fn scan_blocks(

@@ -13,7 +13,6 @@ use axum::{Json, Router};
 use futures_util::future::BoxFuture;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::SchemaVersion;
-use holdfast_ledger::planted::{Fault, planted};
 
 use super::access::guard::{Clearance, refuse_token_in_url};
 use super::catalog::census::Censuses;
@@ -240,7 +239,7 @@ impl HttpState {
         call.body = match read_body(&self.limits, &call.parts, body).await {
             Ok(body) => body,
             Err(failure) => {
-                if route.is_batch() && !planted(Fault::UnreadBatchIsFree) {
+                if route.is_batch() {
                     // Above the limit too, the response names the body's fault.
                     batch::charge(self, call, None).ok();
                 }

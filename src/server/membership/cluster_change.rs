@@ -74,7 +74,7 @@ pub enum ClusterChange {
         /// The shard.
         shard: ShardId,
     },
-    /// Upgrades the cluster to the next schema version.
+    /// Upgrades the cluster to the newest schema version that all members read.
     Upgrade,
 }
 

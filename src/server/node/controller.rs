@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_ledger::{Homes, ShardId};
+use holdfast_ledger::{Homes, SchemaVersion, ShardId};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,7 +24,7 @@ use super::parts::Parts;
 use super::running::RunningNode;
 use super::startup::NodeStartup;
 use crate::access::AccessControl;
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, Switch};
 use crate::membership::ClusterChangeError;
 use crate::peer::Spawner;
 use crate::routing::MemberSpec;
@@ -383,6 +383,16 @@ impl NodeController {
         runtime::blocking(move || file.write(disk.as_ref(), &dir, &value)).await?
     }
 
+    /// Raises the version in the directory's file, by which the next start judges the data.
+    pub(super) async fn record_schema(&self, schema: SchemaVersion) {
+        let stored = files::read_schema(self.disk(), self.dir());
+        if stored.unwrap_or_default() < schema
+            && let Err(error) = self.store(files::SCHEMA, schema).await
+        {
+            crate::error!(%error, active = %schema, "the schema version could not be stored");
+        }
+    }
+
     /// Stores the first member list, before the node runs.
     pub(super) fn save_members(&self, members: &[MemberSpec]) -> std::io::Result<()> {
         files::MEMBERS.write(self.disk(), self.dir(), &members.to_vec())
@@ -395,6 +405,10 @@ impl NodeController {
             std::mem::replace(&mut *self.phase.lock(), StoppedNode::because("it was shut down"));
         match phase {
             NodePhase::Running(running) => {
+                if self.config.node.migrate == Switch::On {
+                    // The roster watch may not have seen the end of the migration yet.
+                    self.record_schema(running.service.coordinator.local_schema().0).await;
+                }
                 // Requests in flight hold references until their deadlines at the latest.
                 if let Some(running) = into_exclusive(running).await {
                     running.stop().await;

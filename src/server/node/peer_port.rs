@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_ledger::planted::{Fault, planted};
 
 use super::health::clocks::{CLOCK_FRAME, Clocks};
 use super::health::links::{ECHO_FRAME, FITNESS_FRAME};
@@ -35,7 +34,7 @@ impl ConnectionHandler for PeerService {
         if let Some(loss) = self.witness.loss() {
             return Err(loss.message(hello.to));
         }
-        if !self.directory.knows(&hello.from) && !planted(Fault::ForeignLog) {
+        if !self.directory.knows(&hello.from) {
             // Until it becomes a member, an unknown peer stays in the lobby.
             if hello.lane != Lane::Forward {
                 return Err(self.service.coordinator.rejection_message(&hello.from));

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::ShardId;
-use holdfast_ledger::planted::{Fault, planted};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -270,7 +269,7 @@ impl NodeStartup<'_> {
 
     /// Returns whether no copy of this node's data can exist, so it may vote and stand at once.
     fn takes_part_at_once(&self) -> bool {
-        self.is_new || planted(Fault::PortAtOnce)
+        self.is_new
     }
 
     /// Opens all shards, several at a time, each on its own thread.

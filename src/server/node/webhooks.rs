@@ -10,7 +10,6 @@ use futures_util::future::BoxFuture;
 use holdfast_client::Credentials;
 use holdfast_ledger::cluster::webhooks::WebhookId;
 use holdfast_ledger::events::EventCursor;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{Command, ROSTER_SHARD, UnixMs, WebhookReached};
 use parking_lot::Mutex;
 
@@ -70,9 +69,7 @@ impl WebhookDuty {
         let mut tasks: BTreeMap<WebhookId, JoinHandle<()>> = BTreeMap::new();
         let mut poll_at = runtime::now();
         while let Some(controller) = controller.upgrade() {
-            tasks.retain(|_, task| {
-                planted(Fault::WebhookStaysStopped) || task.now_or_never().is_none()
-            });
+            tasks.retain(|_, task| task.now_or_never().is_none());
             let feed = controller.running().map(|running| {
                 for id in led_webhooks(&running) {
                     let host = || self.host(&controller, &running);
@@ -158,7 +155,7 @@ impl LeaderHost {
     /// Reads a webhook. The flag is whether the leadership fence vouches for it: a new or cut-off
     /// leader may not know of its removal.
     fn assignment(&self, id: WebhookId) -> Option<(Assignment, bool)> {
-        let is_deposed = !self.shard.is_leader() && !planted(Fault::WebhookKeepsPause);
+        let is_deposed = !self.shard.is_leader();
         if *self.stop.borrow() || is_deposed {
             return None;
         }
@@ -171,8 +168,7 @@ impl LeaderHost {
             |it: &ShardHandle| it.replica.read().ledger.last_change().unwrap_or_default();
         let last_changes = self.router.shards().iter().map(last_change).collect();
         let kept_by_each = self.duty.kept_by_each.lock().clone();
-        let is_current =
-            self.shard.fence.may_answer(applied).is_ok() || planted(Fault::DeposedSenderPosts);
+        let is_current = self.shard.fence.may_answer(applied).is_ok();
         Some((Assignment { hook, webhooks, kept_by_each, last_changes }, is_current))
     }
 }

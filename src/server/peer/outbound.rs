@@ -11,7 +11,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::planted::{Fault, planted};
 use tokio::sync::oneshot;
 
 use super::call::{Call, CallResult, PeerError};
@@ -250,11 +249,6 @@ impl<'a> OutboundConnection<'a> {
                 FrameRole::Hello | FrameRole::Welcome | FrameRole::Refused | FrameRole::Call => {
                     return Err(FrameError::UnexpectedRole(role));
                 }
-            };
-            let correlation = if planted(Fault::LateAnswer) {
-                self.in_flight.range(correlation..).next().map_or(correlation, |(next, _)| *next)
-            } else {
-                correlation
             };
             match self.in_flight.remove(&correlation) {
                 // The caller may have stopped waiting.

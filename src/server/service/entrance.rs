@@ -10,7 +10,6 @@
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::{BoxFuture, join_all};
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{NodeId, ShardId};
 use tokio::sync::watch;
 
@@ -153,9 +152,7 @@ impl Service {
         if is_misrouted(&reply) || reply.may_be_filed() {
             return None;
         }
-        if !planted(Fault::LocalRefusalIsFree) {
-            handle.count_refusal(statement, &mut reply);
-        }
+        handle.count_refusal(statement, &mut reply);
         Some(reply)
     }
 
@@ -213,9 +210,7 @@ impl Service {
         if statements.len() == 1
             && let Some(mut reply) = self.router.answer_from_memory(&statements[0])
         {
-            if !planted(Fault::ForwardedRefusalIsFree) {
-                handle.count_refusal(&statements[0].statement, &mut reply);
-            }
+            handle.count_refusal(&statements[0].statement, &mut reply);
             return vec![self.exchange.wait_if_dry(&statements[0], reply, deadline).await];
         }
         let mut routed = self.router.answer_locally(statements, deadline).await;

@@ -7,6 +7,8 @@ mod access;
 mod carts;
 mod enforcement;
 mod entrance;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod gateway;
 mod items;
 mod lobby;

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::shop::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
 use holdfast_ledger::{
     Answer, Confirm, Found, HoldState, HoldView, ItemRef, Ledger, NameRef, NotAdmitted, Precheck,
@@ -100,7 +99,6 @@ impl GateAdmission {
         let refused = match precheck {
             Precheck::Admit(_) => None,
             Precheck::Answer(answer) if shows_hold(answer) => return None,
-            Precheck::Answer(_) if planted(Fault::OpeningSkipsDraw) => return None,
             Precheck::Answer(answer) => Some(answer),
         };
         // The ledger gives no stock to a request without a buyer.
@@ -113,7 +111,7 @@ impl GateAdmission {
         let clock = other.as_deref().unwrap_or(state);
         let number = draw.number(buyer);
         let mark = draw.mark();
-        if number.map_or(planted(Fault::UndrawnSells), |number| number < mark.level) {
+        if number.is_some_and(|number| number < mark.level) {
             return None;
         }
         let stock = if draw.is_spread() { self.recent_stock(draw) } else { draw.stock_here() };

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{Answer, PauseReason, Precheck, Query, ShardId};
 
 use super::admission::Exclusion;
@@ -189,7 +188,6 @@ impl ShardHandle {
         let statement = &addressed.statement;
         let consistency = addressed.consistency;
         if consistency == Consistency::Linearizable
-            && !planted(Fault::NoReadIndex)
             && let Err(why) = self.group.read_index(deadline).await
         {
             crate::debug!(%why, "no read index");

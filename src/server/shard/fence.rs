@@ -17,7 +17,6 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LeaderId, PauseReason};
 use parking_lot::Mutex;
 
@@ -117,9 +116,7 @@ impl Fence {
     pub(crate) fn close(&self) -> Option<LeaderId> {
         let leadership = self.leadership()?;
         let closed = Closed { leadership: leadership.id, opens_after: None };
-        if !planted(Fault::OpenInTransfer) {
-            *self.closed.lock() = Some(closed);
-        }
+        *self.closed.lock() = Some(closed);
         Some(leadership.id)
     }
 
@@ -172,18 +169,9 @@ impl Fence {
     /// Checks that an answer may be sent. The answer must have been read from memory *before this
     /// call*, at the log position `applied`.
     pub(crate) fn may_answer(&self, applied: Option<LogPosition>) -> Result<LeaderId, PauseReason> {
-        let leader = match self.may_propose() {
-            Err(PauseReason::QuorumLost) if planted(Fault::StoppedMemory) => {
-                self.leadership().ok_or(PauseReason::QuorumLost)?.id
-            }
-            may => may?,
-        };
+        let leader = self.may_propose()?;
         let is_own = applied.map(|position| position.leader) == Some(leader);
-        if is_own || planted(Fault::DeposedMemory) {
-            Ok(leader)
-        } else {
-            Err(PauseReason::Restoring)
-        }
+        if is_own { Ok(leader) } else { Err(PauseReason::Restoring) }
     }
 
     /// Returns whether this node leads and its quorum is not fresh.
@@ -208,9 +196,6 @@ impl Fence {
     fn is_fresh(&self, leadership: &Leadership) -> bool {
         // A leadership that no quorum has acknowledged yet grants nothing, and is not paused.
         let Some(acked) = leadership.acked else { return false };
-        if planted(Fault::NeverStale) {
-            return true;
-        }
         let now = suspend::now();
         let mut pause = self.pause.lock();
         if now > acked && suspend::elapsed(acked, now) >= self.pause_after {

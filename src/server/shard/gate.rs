@@ -12,7 +12,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
     Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
     Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
@@ -299,7 +298,6 @@ impl Gate {
         };
         if let Some(key) = key
             && self.in_flight.holds(key)
-            && !planted(Fault::KeyNotJoined)
         {
             return GateDecision::Join(key);
         }
@@ -330,12 +328,6 @@ impl Gate {
             Precheck::Answer(answer) => self.reply_from_memory(answer, applied),
             Precheck::Admit(demand) if self.in_flight.has_room_for(&demand, &state.ledger) => {
                 admit(&demand)
-            }
-            Precheck::Admit(_)
-                if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) =>
-            {
-                let answer = Answer::Refused(Refusal::SoldOut { may_return: false });
-                GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
             }
             Precheck::Admit(_) => GateDecision::Park,
         }
@@ -441,9 +433,7 @@ impl Gate {
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let admitted = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { queued, claim } in admitted {
-            if !planted(Fault::QueuedSeatsKept) {
-                self.named.release(&claim);
-            }
+            self.named.release(&claim);
             for waiting in self.in_flight.give_back(&claim, &self.filter) {
                 self.answer(&waiting, Reply::paused(reason));
             }
@@ -454,11 +444,6 @@ impl Gate {
         }
         self.has_released = false;
     }
-}
-
-/// Returns whether a planted fault refuses a statement that should be parked.
-fn refuses_in_flight(own_key_is_in_flight: bool) -> bool {
-    planted(Fault::RefusesInFlight) || own_key_is_in_flight && planted(Fault::KeyNotJoined)
 }
 
 /// Returns the in-flight key of an idempotency scope.

@@ -11,7 +11,6 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LeaderId, UnixMs};
 
 use crate::runtime::{Instant, suspend};
@@ -98,7 +97,6 @@ fn slewed(anchor: Anchor, now: Instant, wall: Option<UnixMs>) -> Anchor {
     let slack = since / SLEW_PART;
     let us = match wall {
         None => plain,
-        Some(wall) if planted(Fault::WallClock) => us(wall),
         Some(wall) => us(wall).clamp(plain.saturating_sub(slack), plain.saturating_add(slack)),
     };
     Anchor { us, at: if now > anchor.at { now } else { anchor.at }, ..anchor }

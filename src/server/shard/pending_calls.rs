@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{NodeId, PauseReason, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -403,8 +402,7 @@ fn abandon(stages: &StatementStages, position: usize, late: bool, stale: bool) -
         StatementStage::Proposed if late => {
             let mine =
                 stages.advance(position, StatementStage::Proposed, StatementStage::Abandoned);
-            let no = planted(Fault::UnknownIsNo);
-            mine.then_some(if no { Outcome::Late } else { Outcome::Unknown })
+            mine.then_some(Outcome::Unknown)
         }
         StatementStage::Queued
         | StatementStage::Joined

@@ -12,7 +12,6 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::BucketId;
-use holdfast_ledger::planted::{Fault, planted};
 
 use crate::routing::StockFinding;
 
@@ -58,9 +57,6 @@ pub(crate) fn compare_rounds(first: &Round, second: &Round, buckets: &[BucketId]
     let one = check_round(first, buckets);
     let two = check_round(second, buckets);
     let StockFinding::SoldOut { .. } = one else { return one };
-    if planted(Fault::CollectOnce) {
-        return one;
-    }
     let StockFinding::SoldOut { may_return } = two else { return two };
     let same = |bucket: &BucketId| {
         let credits = |round: &Round| round.buckets.get(bucket).map(|one| one.credits);

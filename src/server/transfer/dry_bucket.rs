@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
     Answer, BucketId, BucketRef, Destination, ItemName, Lack, NameRef, Refusal, ShardId,
 };
@@ -130,7 +129,7 @@ impl StockExchange {
             }
             // The layout may be that of a deleted item of this name. A pull for its bucket would
             // end at once, and this loop would spin.
-            if !self.is_current(shard, name, lack.bucket) && !planted(Fault::StaleLayout) {
+            if !self.is_current(shard, name, lack.bucket) {
                 self.router.learn(name, deadline).await;
                 let current = self.locate(shard, site);
                 let current = current.filter(|(now, _)| self.is_current(shard, name, now.bucket));

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{AcceptStock, Answer, BucketRef, Command, Level, SettleStock, ShardId};
 
 use super::exchange::StockExchange;
@@ -182,7 +181,7 @@ struct PullGuard {
 
 impl Drop for PullGuard {
     fn drop(&mut self) {
-        if !self.is_over && !planted(Fault::PullKept) {
+        if !self.is_over {
             self.waiters.abandon_pull(self.bucket);
         }
     }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{BucketRef, UnixMs};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -302,7 +301,7 @@ impl StockWaiters {
         let dry = table.buckets.get_mut(&bucket)?;
         let verdict = dry.verdict.filter(|verdict| arrival.accepts_verdict(verdict))?;
         let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
-        if is_young && verdict.credits == credits || planted(Fault::SoldOutForever) {
+        if is_young && verdict.credits == credits {
             return Some(WaiterNotice::SoldOut { may_return: verdict.may_return });
         }
         dry.verdict = None;

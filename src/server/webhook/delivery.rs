@@ -6,7 +6,6 @@ use bytes::Bytes;
 use holdfast_ledger::UnixMs;
 use holdfast_ledger::cluster::webhooks::WebhookRecord;
 use holdfast_ledger::events::EventCursor;
-use holdfast_ledger::planted::{Fault, planted};
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{Request, Uri};
 use ring::digest::{Context, SHA256};
@@ -55,7 +54,7 @@ impl WebhookDelivery {
         page.write_array(&mut body);
         // A receiver drops a body whose id it knows. A new leader may cut pages differently, even
         // between the same first and last event, so the id covers every event.
-        let covered = if planted(Fault::WebhookIdReused) { 1 } else { page.events.len() };
+        let covered = page.events.len();
         let mut hash = Context::new(&SHA256);
         hash.update(&hook.id.0.to_be_bytes());
         page.events.iter().take(covered).for_each(|event| hash.update(&event.json));

@@ -12,7 +12,6 @@ use holdfast_ledger::cluster::webhooks::{
     WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec,
 };
 use holdfast_ledger::events::{EventCursor, EventFilter, EventKinds, EventPosition};
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, UnixMs, WebhookReached};
 use http::{Request, StatusCode};
 
@@ -91,7 +90,7 @@ impl WebhookSender {
         let now = host.now();
         // The webhook was changed, or another leader has got further.
         let is_behind = !self.progress.cursor.covers(&hook.progress.cursor);
-        if hook.generation != self.generation || is_behind && !planted(Fault::WebhookKeepsPause) {
+        if hook.generation != self.generation || is_behind {
             *self = WebhookSender::new(hook, now);
         }
         if now >= self.report_at && self.has_news(job) {
@@ -132,7 +131,7 @@ impl WebhookSender {
         let Some(delivery) = self.pending.take() else { return self.fetch(host, hook).await };
         let request = delivery.request(uri, hook, host.cluster_key(), host.wall_time());
         let result = self.attempt(host, &hook.spec, request).await;
-        if result.is_ok() || planted(Fault::WebhookSkips) {
+        if result.is_ok() {
             node.deliveries.fetch_add(1, Ordering::Relaxed);
             node.events.fetch_add(delivery.events, Ordering::Relaxed);
             self.limit.note_acknowledged();

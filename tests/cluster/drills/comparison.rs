@@ -21,7 +21,7 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
         ("--duration 9", "outside"),
         ("shop --items 2", "at least 3"),
         ("batch --client-unbatched", "works with"),
-        ("batch --orders --shop --cluster 1", "--orders works with"),
+        ("batch --orders --cluster 1", "--orders works with"),
         ("rush --kill-leader --cluster 1", "takes neither"),
     ] {
         let refused = compare(&[], against);
@@ -37,10 +37,10 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
 fn shop_takes_turns_with_and_without_the_client_and_its_batching() {
     let small = "shop --cluster 1 --items 5 --connections 8";
     for (first, second, named) in [
-        ("--client-batching", "--shop --client-unbatched", "without batching"),
-        ("--token", "--client-batching", "carts"),
+        ("--client-batching", "--client-unbatched", "without batching"),
+        ("--token", "--homes item --client-batching", "carts"),
     ] {
-        let line = format!("bench {small} --shop {first} --duration 0.5 --warm-up 0 --json");
+        let line = format!("bench {small} {first} --duration 0.5 --warm-up 0 --json");
         let against = format!("{small} {second}");
         let words = Vec::from_iter(line.split(' ').chain(["--against", against.as_str()]));
         let done = holdfast_with_cluster(&words);
@@ -122,8 +122,8 @@ fn rush_on_buckets_reports_the_busiest_thread_within_its_node() {
 #[test]
 fn tables_have_words_and_units_instead_of_keys() {
     for (flags, words) in [
-        ("unary --shop --orders", " µs a unit"),
-        ("sold-out --shop --orders", "refused: sold-out"),
+        ("unary --orders", " µs a unit"),
+        ("sold-out --orders", "refused: sold-out"),
         ("events", " events/s"),
         ("carts --only confirm", "confirm: a cart, p50"),
     ] {

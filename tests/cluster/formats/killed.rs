@@ -1,7 +1,7 @@
 //! The directories of three nodes with two shards, killed while a cart and a transfer were open.
 //!
 //! The cart is sold, and its line on the other shard is still held. The transfer has left its
-//! donor, and has not arrived. `HOLDFAST_MAKE_KILLED=vN-killed` creates the sample of a new version.
+//! donor, and has not arrived. `HOLDFAST_MAKE_KILLED=vN-killed` creates a version's sample.
 
 use std::fs;
 

@@ -132,6 +132,7 @@ async fn regrouped_directory_and_its_backup_are_read_to_their_known_contents() {
         Box::pin(make()).await;
     }
     let (mut fleet, known) = start_on(SAMPLE).await;
+    fleet.upgrade().await;
     shop::check_reads(&fleet, &known["reads"]).await;
     Box::pin(trades_as_a_shop(&fleet, &known["sold"])).await;
     fleet.kill(1);

@@ -52,7 +52,7 @@ async fn number_is_recognised_in_any_case_of_any_letter() {
 
 #[tokio::test]
 async fn item_that_has_forgotten_a_note_does_not_get_it_again() {
-    let Some(shop) = Box::pin(with_old_note(Plan::new(1, 1))).await else { return };
+    let Some(shop) = Box::pin(with_old_note(Plan::new(1, 1).by_item())).await else { return };
     assert!(receive(&shop, "mug,10\ncap,3", "", 0).contains("assumed"));
     assert!(receive(&shop, "mug,10\ncap,3", "--complete", 1).contains("forgotten"));
     has(&shop.clerk(1).figures("mug").await, json!({"total": 2_011}));

@@ -11,7 +11,7 @@ use crate::orders::each;
 
 #[tokio::test]
 async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
-    let Some(mut shop) = OldShop::start(Plan::new(1, 1)).await else { return };
+    let Some(mut shop) = OldShop::start(Plan::new(1, 1).by_item()).await else { return };
     shop.clerk(1).define("rare", json!({"total": 9, "limit_per_buyer": 1})).await;
     let own = json!({"total": 9, "limit_per_buyer": 1, "sold_retention_ms": 400 * 86_400_000_u64});
     shop.clerk(1).define("kept", own).await;

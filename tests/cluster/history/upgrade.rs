@@ -1,4 +1,4 @@
-//! The sales that schema version 7 keeps behind an unshipped one reach the history after a migration.
+//! The sales that version 7 keeps behind an unshipped one reach the history after a migration.
 
 use serde_json::{Value, json};
 

@@ -137,7 +137,7 @@ pub(super) async fn restore_and_recovery_keep_the_rule(fleet: &mut Fleet) {
         assert_eq!(json!([doctor["homes"], doctor["identity"]["format"]]), json!(["tenant", 2]));
         assert!(exits(fleet, &format!("doctor {dir}"), 0).stdout.contains("by tenant"));
         reopen(fleet, dir).await;
-        assert!(exits(fleet, "status", 0).stdout.contains("homes by tenant"));
+        assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["homes"], "tenant");
         let till = Till::of(fleet, tenant);
         till.order(exchange_of(&lines[line], "large")).await;
         till.has_taken("small", [0, 2 - line as u64]).await;

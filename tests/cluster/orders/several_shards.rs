@@ -66,7 +66,8 @@ async fn abilities_of_one_shard_are_refused(fleet: &Fleet, item: &str) {
         let shown = json!(["status", "type", "reason"].map(|name| &problem[name]));
         assert_eq!(shown, json!([409, "/problems/cluster-refused", "several-shards"]), "{problem}");
         let detail = problem["detail"].to_string();
-        assert!(detail.contains("--shop") && detail.contains("holdfast regroup"), "{problem}");
+        assert!(detail.contains("homes by tenant"), "{problem}");
+        assert!(detail.contains("holdfast regroup"), "{problem}");
     }
     act(&late, "confirm", "pay").json(json!({"reacquire": true})).gets(410, fleet, 3).await;
     fleet.settle().await;

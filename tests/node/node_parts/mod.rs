@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_ledger::{HomeRule, NodeId, Settings};
+use holdfast_ledger::{HomeRule, NodeId, SchemaVersion, Settings};
 use holdfast_server::clock::WallClock;
+use holdfast_server::membership::ClusterChange;
 use holdfast_server::node::{NodeHandle, Parts, sled_pages};
 use holdfast_server::peer::{Network, PeerLimits, Spawner};
 use holdfast_server::routing::MemberSpec;
@@ -74,6 +75,16 @@ pub(crate) async fn adopt(handle: &NodeHandle, cluster: &str, node: u64) -> Memb
         http_addr: adopted.http_addr,
         region: adopted.region,
     }
+}
+
+/// Ends a founding, as `cluster init` does.
+pub(crate) async fn upgrade(handle: &NodeHandle) {
+    eventually("the newest schema version", async || {
+        let deadline = holdfast_server::runtime::now() + Duration::from_secs(2);
+        handle.order(ClusterChange::Upgrade, false, deadline).await.ok()?;
+        (handle.schema() == SchemaVersion::NEWEST).then_some(())
+    })
+    .await;
 }
 
 /// Polls until `look` returns a value.

@@ -1,26 +1,16 @@
-//! The planted bugs: the hooks in the product, and the patches beside the ladder.
+//! The planted bugs, which are the patches beside the ladder.
 
 use std::path::Path;
 use std::{fmt, fs, io};
 
-use holdfast_ledger::planted::{Fault, VARIABLE};
-
-use crate::{ROOT, patch, switches};
+use crate::{ROOT, patch};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Bug {
     pub(crate) name: &'static str,
     /// The numbers of the broken laws, and a description.
     pub(crate) rule: &'static str,
-    /// The text of the patch; `None` for a hook.
-    pub(crate) patch: Option<&'static str>,
-}
-
-impl Bug {
-    /// Returns the environment variable that enables the bug if it holds the bug's name.
-    pub(crate) fn variable(self) -> &'static str {
-        if self.patch.is_some() { switches::VARIABLE } else { VARIABLE }
-    }
+    pub(crate) patch: &'static str,
 }
 
 impl fmt::Display for Bug {
@@ -29,11 +19,9 @@ impl fmt::Display for Bug {
     }
 }
 
-/// Returns the hooks in the order of their table, and then the patches by name.
+/// Returns the bugs by name.
 pub(crate) fn all() -> Result<Vec<Bug>, String> {
-    let hooks = Fault::ALL.iter().map(|it| Bug { name: it.name(), rule: it.rule(), patch: None });
-    let patches = patches().map_err(|error| format!("{}: {error}", patch::FOLDER))?;
-    Ok(hooks.chain(patches).collect())
+    patches().map_err(|error| format!("{}: {error}", patch::FOLDER))
 }
 
 fn patches() -> io::Result<Vec<Bug>> {
@@ -43,7 +31,7 @@ fn patches() -> io::Result<Vec<Bug>> {
         if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".patch") {
             let text: &str = fs::read_to_string(entry.path())?.leak();
             let rule = text.lines().next().unwrap_or_default();
-            bugs.push(Bug { name: name.to_owned().leak(), rule, patch: Some(text) });
+            bugs.push(Bug { name: name.to_owned().leak(), rule, patch: text });
         }
     }
     bugs.sort_by_key(|bug| bug.name);

@@ -18,7 +18,7 @@ pub(crate) fn path() -> PathBuf {
 /// Brings the copy up to date, with every patch behind its switch.
 pub(crate) fn update(bugs: &[Bug]) -> Result<(), String> {
     let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).ok();
-    let patched = switches::plant(bugs.iter().filter_map(|it| Some((it.name, it.patch?))), read)?;
+    let patched = switches::plant(bugs.iter().map(|it| (it.name, it.patch)), read)?;
     let to = path();
     copy(&to, &patched).map_err(|error| format!("copying to {}: {error}", to.display()))
 }

@@ -7,7 +7,7 @@
 //! make ladder ARGS="--climb --to 6 --json"     # whole suites, without the partition suite
 //! ```
 //!
-//! A fault is a hook or a patch. An environment variable enables it in every process that a test
+//! A fault is a patch. An environment variable enables it in every process that a test
 //! starts, so one build of a copy of the sources serves all faults.
 //!
 //! A test catches a fault if it passes without it and fails twice with it. The ladder tries the
@@ -64,7 +64,7 @@ struct Options {
     /// Ignore the known tests and run whole suites, from the first rung. This can take hours.
     #[arg(long)]
     climb: bool,
-    /// A release that reads schema versions up to 3, for the mixed cluster on rung 7.
+    /// The last release, for the mixed cluster on rung 7.
     #[arg(long, value_name = "PATH")]
     old_binary: Option<PathBuf>,
     /// Print JSON instead of a table.
@@ -126,8 +126,7 @@ fn list(bugs: &[Bug]) {
         println!("rung {}  {:16} {}", suite.rung, suite.name, suite.args);
     }
     for fault in bugs {
-        let kind = if fault.patch.is_some() { "patch" } else { "hook" };
-        println!("{:25} {kind:5} {}", fault.name, fault.rule);
+        println!("{:25} {}", fault.name, fault.rule);
     }
 }
 
@@ -146,9 +145,8 @@ fn run(options: &Options) -> Result<bool, String> {
     if faults.is_empty() {
         return Err("these rungs have no known test in an unoptimised build".to_owned());
     }
-    if let Some(name) =
-        bugs.iter().map(|it| it.variable()).find(|it| std::env::var_os(it).is_some())
-    {
+    let name = switches::VARIABLE;
+    if std::env::var_os(name).is_some() {
         return Err(format!("{name} is set: a suite must first pass without a fault"));
     }
     let progress = Progress::new(faults.len() as u64);

@@ -82,7 +82,7 @@ impl Runner {
         let program = self.build(suite.build)?;
         let mut command = Command::new(&program);
         command.env("CARGO_MANIFEST_DIR", copy::path());
-        command.envs(fault.map(|it| (it.variable(), it.name))).stdin(Stdio::null());
+        command.envs(fault.map(|it| (crate::switches::VARIABLE, it.name))).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         if !suite.is_partition() {
             command.current_dir(copy::path()).args(only);
@@ -116,9 +116,9 @@ fn cargo(args: &str, target: &str) -> Result<PathBuf, String> {
     command.current_dir(copy::path()).env("CARGO_TARGET_DIR", copy::path().join("target"));
     // Any package but the lowest would compile the crates below it again, with fewer features.
     let packages = if target == "holdfast_ledger" {
-        "--package holdfast-ledger --features planted"
+        "--package holdfast-ledger"
     } else {
-        "--workspace --features holdfast/planted,holdfast/drills"
+        "--workspace --features holdfast/drills"
     };
     command.args(args.split(' ')).args(packages.split(' '));
     command.args(["--quiet", "--message-format=json-render-diagnostics"]);

@@ -18,7 +18,6 @@ use super::request::ClientRequest;
 use super::retry::RetryOutcome;
 use super::stalls::subject_of_placement;
 use super::{CallError, Client, Incoming, Problem, path_segment, to_json};
-use crate::planted::{FORGETS_DOUBT, planted};
 use crate::runtime::{Instant, now};
 
 /// The most time that a placement reserves for its void.
@@ -159,7 +158,7 @@ impl Client {
                 // A limit says nothing about the key, so an earlier call may have a hold.
                 let is_limit = problem.status == 429 && problem.nothing_taken_yet();
                 let is_in_doubt = unanswered || call.settles_key || (key_was_used && is_limit);
-                if !is_in_doubt || settles_placement(&problem) || planted(FORGETS_DOUBT) {
+                if !is_in_doubt || settles_placement(&problem) {
                     return Err(Box::new(PlacementFailure::Refused(problem)));
                 }
                 (problem.to_string(), PlacementFailure::Refused(problem))
@@ -237,7 +236,8 @@ impl Client {
                     return Ok(live);
                 }
                 // The refusal of a line is the reason that its cart has ended.
-                let lost_line = matches!(&voided, PlacementFailure::Refused(why) if why.members.contains_key("line"));
+                let lost_line = matches!(&voided, PlacementFailure::Refused(why)
+                    if why.members.contains_key("line"));
                 if lost_line && hold["state"] == "released" {
                     voided
                 } else {

@@ -327,17 +327,6 @@ impl Client {
         }
     }
 
-    /// As [`Client::get`], and also returns the temporary problem on which the attempts ran out.
-    #[doc(hidden)]
-    pub async fn get_with_last_problem(
-        &self,
-        path: &str,
-    ) -> (Result<Answered, CallError>, Option<Box<Problem>>) {
-        let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
-        let outcome = self.retry(&request, self.deadline()).await;
-        (outcome.result.and_then(|answer| answered(&answer, outcome.unanswered)), outcome.problem)
-    }
-
     /// Reads one resource as text (`/metrics`).
     ///
     /// # Errors

@@ -8,11 +8,10 @@ use crate::check::Outcome;
 use crate::check::index::HistoryIndex;
 use crate::history::{Action, HoldRow, HoldState, Kind, LineRow, Op, Value};
 use crate::workload::orders::shop_of;
-use crate::workload::spread::POOL_VERSION;
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, outcome: &mut Outcome) {
     let creations = indexed.ops.iter().filter(|op| op.f() == Action::Create).map(Op::input);
-    let is_pooled = |it: &&Value| it.local_regions == Some(true) && it.schema >= Some(POOL_VERSION);
+    let is_pooled = |it: &&Value| it.local_regions == Some(true);
     for definition in creations.filter(is_pooled) {
         let Some(name) = definition.item.as_deref() else { continue };
         let ops = indexed.items[name].ops.iter().map(|at| indexed.ops[*at]);

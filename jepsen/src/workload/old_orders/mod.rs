@@ -17,8 +17,6 @@ use crate::history::{Action, Value, millis};
 use crate::rng::Rng;
 use crate::worker::{Worker, scope_of};
 
-/// The first schema version with history.
-pub(super) const SCHEMA_VERSION: u64 = 8;
 /// One client is the operator, and the others are customers.
 pub(super) const CLIENTS: u64 = 3;
 /// The mean pause after a turn. Even the shortest fault sees several turns of the operator.

@@ -5,13 +5,6 @@ use std::collections::BTreeMap;
 use super::{SIGNED_IN, is_local, is_ticket};
 use crate::history::{Action, Event, Kind, LineRow};
 
-/// The first schema version with renewals, `final`, recorded refunds and changes.
-const VERDICTS_VERSION: u64 = 8;
-/// The first schema version that changes an order with a spread line.
-const SPREAD_CHANGES_VERSION: u64 = 9;
-/// The first schema version that keeps an item's regions on its home shard.
-const LOCAL_REGIONS_VERSION: u64 = 10;
-
 /// One use of orders beyond placing, confirming and releasing them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OrderFeature {
@@ -45,7 +38,6 @@ pub(crate) enum OrderFeature {
 pub(crate) struct OrderSupport {
     pub(crate) shards: u64,
     pub(crate) is_shop: bool,
-    pub(crate) schema: u64,
 }
 
 impl OrderSupport {
@@ -54,30 +46,29 @@ impl OrderSupport {
     fn lacks(self, feature: OrderFeature) -> Option<&'static str> {
         use OrderFeature as F;
         match feature {
-            F::Edit | F::Exchange | F::Locations | F::LateConfirm | F::Move => {
-                (self.shards > 1 && !self.is_shop).then_some("a shop or one shard")
-            }
-            F::SpreadLine => {
-                (self.shards == 1 || !self.is_shop).then_some("a shop and several shards")
-            }
-            F::Renewal | F::Final | F::RecordedRefund => {
-                (self.schema < VERDICTS_VERSION).then_some("schema version 8 on every node")
-            }
-            F::OtherBuyer
+            F::Edit
+            | F::Exchange
+            | F::Locations
+            | F::LateConfirm
+            | F::Move
+            | F::OtherBuyer
             | F::Change
             | F::BatchedChange
             | F::RepeatedChange
             | F::StoredRefusal
             | F::LateShip
             | F::VoucherWriteOff
-            | F::ListToShip => self.lacks(F::Edit).or(self.lacks(F::Final)),
-            F::SpreadChange => self.lacks(F::SpreadLine).or_else(|| {
-                (self.schema < SPREAD_CHANGES_VERSION).then_some("schema version 9 on every node")
-            }),
-            F::LocalRegion => self.lacks(F::SpreadLine).or_else(|| {
-                (self.schema < LOCAL_REGIONS_VERSION).then_some("schema version 10 on every node")
-            }),
-            F::RecordedSale | F::Void | F::Shipment | F::Return => None,
+            | F::ListToShip => (self.shards > 1 && !self.is_shop).then_some("a shop or one shard"),
+            F::SpreadLine | F::SpreadChange | F::LocalRegion => {
+                (self.shards == 1 || !self.is_shop).then_some("a shop and several shards")
+            }
+            F::Renewal
+            | F::Final
+            | F::RecordedRefund
+            | F::RecordedSale
+            | F::Void
+            | F::Shipment
+            | F::Return => None,
         }
     }
 

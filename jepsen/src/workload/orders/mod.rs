@@ -25,8 +25,6 @@ use crate::history::{Action, HoldRow, LineRow, Value};
 use crate::wire::Completion;
 use crate::worker::Worker;
 
-/// The first schema version with orders.
-pub(super) const SCHEMA_VERSION: u64 = 7;
 /// The lifetime of an order that is meant to expire, in ms. It is also the items' own, so no order
 /// outlives 16 times as much, and the final phase need not wait long.
 const SHORT_TTL_MS: u64 = 200;
@@ -100,8 +98,8 @@ fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
             "eu": {"quota": total? - 3, "floor": 2},
             "us": {"quota": 3, "floor": 1},
         }));
-        let (local_regions, schema) = (Some(true), Some(group.orders.schema));
-        return Some(Value { item, total, regions, local_regions, schema, ..first.clone() });
+        let local_regions = Some(true);
+        return Some(Value { item, total, regions, local_regions, ..first.clone() });
     }
     let is_sold = group.orders.has(feature);
     is_sold.then(|| Value { item, total, buckets: Some(group.shards), ..first.clone() })

@@ -4,7 +4,6 @@
 //! change of a rule that the file does not name.
 
 use holdfast_client::{CallError, Client, ItemInfo, StockRow};
-use holdfast_ledger::planted::{Fault, planted};
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -270,10 +269,7 @@ async fn update(
         client.send_if_match(&path, &body, &key, revision, client.deadline()).await
     };
     let total = changes.iter().find(|change| change.field == "total");
-    let is_raise = total.map(|total| {
-        (total.to.as_u64() > total.from.as_u64() && !planted(Fault::ImportRaisesFirst))
-            || planted(Fault::ImportLowersLast)
-    });
+    let is_raise = total.map(|total| total.to.as_u64() > total.from.as_u64());
     let ItemInfo { mut revision, layout, .. } = decode_item(wanted)?;
     let mut definition = definition_of(wanted);
     if is_raise == Some(false) {
@@ -288,8 +284,7 @@ async fn update(
         definition = definition_of(&lowered);
     }
     // Unchanged rules are written too: an interrupted import may have left them on their way.
-    let awaits_copies =
-        is_raise == Some(true) && layout.buckets.len() > 1 && !planted(Fault::ImportOutrunsCopies);
+    let awaits_copies = is_raise == Some(true) && layout.buckets.len() > 1;
     if awaits_copies || changes.iter().any(|change| change.field != "total") {
         let path = item_path(item, "");
         let defined = client.put_if_match(&path, &definition, revision, client.deadline()).await?;

@@ -7,7 +7,7 @@ mod conditions;
 pub(super) mod count;
 mod decimals;
 pub(super) mod delivery;
-pub(super) mod encoding;
+pub(crate) mod encoding;
 mod entries;
 mod families;
 pub(crate) mod guard;
@@ -115,7 +115,8 @@ fn read_sheet<T>(
     let bytes = read_bounded(file, FILE_BYTES_MAX)?;
     let spinner = progress::spinner("checking the file");
     let mut notes = Vec::new();
-    let text = encoding::decode(&bytes, &mut notes).map_err(|why| vec![SheetError::new(None, why)]);
+    let text = encoding::decode(&bytes, console.encoding())
+        .map_err(|why| vec![SheetError::new(None, why)]);
     drop(bytes);
     let parsed = text.and_then(|text| parse(&text, &mut notes));
     spinner.finish_and_clear();

@@ -15,9 +15,9 @@ mod proof;
 use self::proof::ItemProof;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::record::HoldRecord;
+use crate::holds::record::cart_parts::{BundleLine, CartPart, LineSite};
+use crate::holds::record::order_parts::OrderChanges;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{BundleLine, CartPart, LineSite};
-use crate::shop::order::change::OrderChanges;
 use crate::{
     HomeRule, Homes, ItemRef, Ledger, PageKey, ROSTER_SHARD, RecordAddress, Settings, ShardId, Turn,
 };

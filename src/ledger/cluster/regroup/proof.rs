@@ -10,8 +10,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::holds::item::lookup::bucket_ref;
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::{BundleLine, CartPart, LineSite};
-use crate::shop::order::change::OrderChanges;
+use crate::holds::record::cart_parts::{BundleLine, CartPart, LineSite};
+use crate::holds::record::order_parts::OrderChanges;
 use crate::{BucketRef, Homes, ItemName, ItemRef, Ledger, RecordAddress, ShardId};
 
 /// A hash of one item's counters, receipts, holds, links and draw.

@@ -11,7 +11,6 @@ use crate::holds::bucket::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE, watermark
 use crate::holds::bucket::watermarks::EMPTY_SLOTS;
 use crate::holds::bucket::{Bucket, PlaceInRegion};
 use crate::holds::item::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemRecord, StoredItem};
-use crate::planted::{Fault, planted};
 use crate::shop::seats::plan::SectionRecord;
 use crate::shop::shelf::Shelf;
 use crate::stock::{StockCounters, TransferCounters};
@@ -253,11 +252,6 @@ impl PageLoader {
             let watermark = reader.u64().filter(|watermark| *watermark > 1)?;
             let slots = &mut bucket.holds.slots;
             let is_shared = number == EMPTY_SLOTS;
-            if planted(Fault::IdsReused) {
-                for slot in (0..context.settings.slots).filter(|it| is_shared || *it == number) {
-                    slots.get_or_new(slot);
-                }
-            }
             let is_valid = (is_shared || number < context.settings.slots)
                 && u64::from(number / WATERMARKS_PER_PAGE) == page.number;
             if !is_valid || slots.watermarks.insert(number, watermark).is_some() {
@@ -324,9 +318,7 @@ impl PageLoader {
             check_bucket(ledger, key)?;
             ledger.schedule_forgetting(key);
         }
-        if !planted(Fault::ListTimersLost) {
-            ledger.schedule_loaded_lists();
-        }
+        ledger.schedule_loaded_lists();
         ledger.context.swept = 0;
         ledger.load_order_books();
         ledger.load_totals();
@@ -345,7 +337,7 @@ fn free_names(ledger: &mut Ledger) {
         let older =
             names.get(&record.name).filter(|it| it.item < key.item).and_then(|it| items.get(it));
         let took_name = older.is_some_and(|it| it.record.created_at <= record.created_at);
-        if took_name && !planted(Fault::OldCopyRegainsName) {
+        if took_name {
             names.remove(&record.name);
         }
     }

@@ -259,7 +259,7 @@ pub(crate) fn read_budgeted(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
 pub(crate) fn read_versioned(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     let (rest, version) = bytes.split_last_chunk::<VERSION_BYTES>().ok_or_else(truncated)?;
     let version = SchemaVersion(u16::from_le_bytes(*version));
-    if !(SchemaVersion::SIXTH..=SchemaVersion::NEWEST).contains(&version) {
+    if !(SchemaVersion(6)..=SchemaVersion::NEWEST).contains(&version) {
         return Err(CodecError::Envelope("an entry of an unknown schema version"));
     }
     Ok(Unpacked { written_in: Some(version), ..read_budgeted(rest)? })

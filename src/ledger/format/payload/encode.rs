@@ -19,7 +19,6 @@ use super::packed::{PackedCommand, PackedPlace};
 use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS, TAG_VERSIONED};
 use crate::format::codec;
 use crate::format::positional::PlaceRef;
-use crate::planted::{Fault, planted};
 use crate::shop::cart::PlainCart;
 use crate::{EntryBudget, NameRef, SchemaVersion, UnixMs};
 
@@ -85,9 +84,8 @@ impl EntryBuilder {
         let mut bytes = Vec::with_capacity(bytes_max.min(8 << 10));
         bytes.resize(BATCH_HEADER_BYTES, 0);
         let is_compact = writes >= SchemaVersion::PLACES_IN_ROWS;
-        let has_budget =
-            writes >= SchemaVersion::BUDGET_IN_ENTRY || is_compact && planted(Fault::EarlyFormat);
-        let version = (writes >= SchemaVersion::SIXTH).then_some(writes);
+        let has_budget = writes >= SchemaVersion::BUDGET_IN_ENTRY;
+        let version = (writes >= SchemaVersion(6)).then_some(writes);
         let bytes_max = bytes_max
             .saturating_sub(if has_budget { BUDGET_BYTES } else { 0 })
             .saturating_sub(version.map_or(0, |_| VERSION_BYTES));
@@ -184,7 +182,7 @@ impl EntryBuilder {
     fn write_cart(&mut self, packed: &PackedPlace) -> bool {
         let before = self.bytes.len();
         self.bytes.push(CART);
-        let is_written = self.version >= Some(SchemaVersion::EIGHTH)
+        let is_written = self.version >= Some(SchemaVersion(8))
             && PlainCart::of(packed.borrowed()).is_some_and(|cart| cart.write(&mut self.bytes));
         if !is_written {
             self.bytes.truncate(before);
@@ -331,7 +329,7 @@ mod tests {
         };
         let (hold, long) = (Command::Place(placing()), "ä".repeat(999));
         let commands = [cart(1, "a"), hold.clone(), cart(9, &long), cart(99, &long), hold];
-        for (version, flags) in [(SchemaVersion::SEVENTH, 0), (SchemaVersion::EIGHTH, CART)] {
+        for (version, flags) in [(SchemaVersion(7), 0), (SchemaVersion(8), CART)] {
             let mut builder = EntryBuilder::new(1 << 20, version);
             assert!(commands.iter().all(|command| builder.push(&packed(command.clone()))));
             let payload = builder.finish(UnixMs(5));

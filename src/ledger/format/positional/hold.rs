@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::packing::{pack, unpack};
 use super::{Freeze, LAST};
-use crate::shop::cart::{CartPart, LinePart};
+use crate::holds::record::cart_parts::{CartPart, LinePart};
 use crate::{self as engine, HoldId, HoldWait, ItemName, UnixMs};
 
 const LENGTH_DIGITS: usize = 3;

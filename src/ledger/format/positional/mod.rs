@@ -66,7 +66,7 @@ pub use self::stock::Availability;
 use crate::SchemaVersion;
 
 /// The last schema version whose values all have an old form.
-const LAST: SchemaVersion = SchemaVersion::FIFTH;
+const LAST: SchemaVersion = SchemaVersion(5);
 
 /// Converts a value of the engine into its old form.
 pub trait Freeze: Sized {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::packing::{marked, pack, unmarked, unpack};
 use super::{Freeze, LAST};
 use crate::format::page::value;
+use crate::holds::record::unit_ids::UnitChoice;
 use crate::shop::cart::CartRole;
-use crate::shop::seats::UnitChoice;
 use crate::{self as engine, ItemName, NameRef, PlaceOptions, ScopeRef};
 
 /// Precedes the caller's own reference. Packed values have no character above U+00FF.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Freeze;
-use crate::shop::seats::UnitIds;
+use crate::holds::record::unit_ids::UnitIds;
 use crate::{self as engine, HoldId, ReturnOptions, SchemaVersion};
 
 /// Turns held units into sold ones.
@@ -122,7 +122,7 @@ impl FormerCommand {
     /// Returns the form in which the nodes of version 6 read a command, if it has another name.
     pub(super) fn of(command: &engine::Command) -> Option<FormerCommand> {
         let engine::Command::Return(it) = command else { return None };
-        (command.since() == SchemaVersion::SIXTH).then(|| {
+        (command.since() == SchemaVersion(6)).then(|| {
             let returned = it.clone().roughly();
             let units = it.units.clone();
             FormerCommand::ReturnWith(ReturnWith { returned, units, options: it.options })

@@ -15,7 +15,6 @@ use crate::holds::key::usage::OperationKeys;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::holds::slot::chunk::{self, chunk_of};
-use crate::planted::{Fault, planted};
 
 impl Bucket {
     /// Writes a new record and returns its sequence.
@@ -85,12 +84,6 @@ impl Bucket {
             self.count(Contribution::default(), contribution);
             let hashes = KeyHashes { slot, ..context.hasher.hashes(record.buyer, record.key) };
             self.index_record(hashes, sequence, &record, contribution, context);
-            if planted(Fault::ReceiptsLostAtLoad)
-                && contribution.taken().sum() == 0
-                && let Some(records) = self.holds.slots.get_mut(slot)
-            {
-                records.remove_key(hashes.fragment, sequence);
-            }
         }
         entries.is_done().then_some(())
     }
@@ -116,7 +109,7 @@ impl Bucket {
         if !record.has_key() {
             records.remove_key(fragment, sequence);
         }
-        if record.operations.len() > 0 && !planted(Fault::OperationKeysLost) {
+        if record.operations.len() > 0 {
             OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         }
         if let Some(buyer) = buyer

@@ -24,8 +24,8 @@ use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
+use crate::holds::record::cart_parts::LinePart;
 use crate::holds::record::parts::{PartTag, RecordPart};
-use crate::shop::cart::LinePart;
 use crate::{ItemRef, Ledger, OrderBook, RecordAddress, Rule};
 
 /// The record part of a retained record.

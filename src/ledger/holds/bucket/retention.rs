@@ -15,10 +15,9 @@ use super::{Bucket, HOUR_MS};
 use crate::context::{LedgerContext, reschedule};
 use crate::format::page::{PageId, PageKind};
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::order_parts::PayBy;
 use crate::holds::record::parts::{PartTag, RecordPart};
-use crate::planted::{Fault, planted};
 use crate::shop::cart::index::CartShare;
-use crate::shop::order::payment::PayBy;
 use crate::{BucketRef, ItemName, ItemRef, Ledger, NameRef, RecordAddress, Rule, UnixMs};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
@@ -271,12 +270,11 @@ impl Ledger {
         let record = self.items.get(&item).map(|item| &item.record);
         let lifetime_ms = record.map_or(0, |record| record.lifetime_ms_ever);
         // Only its hold says that a named unit is sold, so such a sale is never forgotten.
-        let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
+        let keeps_sales = self.hall(item).is_some();
         let own_ms = record.and_then(|it| it.definition.terms.settings.sold_retention_ms);
         let longer = settings.receipt_retention_ms.max(sold_ms).max(own_ms.unwrap_or(0));
         let keys_ms = lifetime_ms.saturating_add(longer);
-        let kept_ms =
-            if planted(Fault::ReceiptsForgotten) { 0 } else { settings.receipt_retention_ms };
+        let kept_ms = settings.receipt_retention_ms;
         Retention {
             receipts_ms: lifetime_ms.saturating_add(kept_ms),
             sales_ms: if keeps_sales { u64::MAX } else { keys_ms },
@@ -306,9 +304,6 @@ impl Ledger {
     /// Sets every timer anew, after the retention of sales has changed. A bucket without a timer
     /// has no record to forget under any retention.
     pub(crate) fn reschedule_all_forgetting(&mut self) {
-        if planted(Fault::RetentionKeepsTimers) {
-            return;
-        }
         let timers = std::mem::take(&mut self.context.forget).into_iter().filter_map(|(_, key)| {
             let at = self.time_to_forget(key);
             self.buckets.get_mut(&key)?.holds.forget_at = at;

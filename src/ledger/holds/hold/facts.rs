@@ -6,12 +6,13 @@ use super::replace::{Predecessor, Successor};
 use crate::format::page::tagged::is_default;
 use crate::holds::bucket::Bucket;
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::{AttachedLine, BundleFacts, CartPart, LinePart};
-use crate::shop::order::billing::ExchangedUnits;
-use crate::shop::order::change::{AddedBy, OrderChanges};
+use crate::holds::record::cart_parts::{CartPart, LinePart};
+use crate::holds::record::order_parts::ExchangedUnits;
+use crate::holds::record::order_parts::PayBy;
+use crate::holds::record::order_parts::Renews;
+use crate::holds::record::order_parts::{AddedBy, OrderChanges};
+use crate::shop::cart::{AttachedLine, BundleFacts};
 use crate::shop::order::erased::ErasedLines;
-use crate::shop::order::payment::PayBy;
-use crate::shop::order::renewal::Renews;
 use crate::{HoldId, HoldWait, Ledger, SchemaVersion, UnixMs};
 
 /// The fields of a hold's view that only some holds have.
@@ -96,20 +97,20 @@ impl HoldFacts {
         } = self;
         let is_changed = changes.is_some() || added_by.is_some();
         if exchanged.is_some() || erased.is_some() {
-            SchemaVersion::NINTH
+            SchemaVersion(9)
         } else if pay_by.is_some()
             || renews.is_some()
             || is_changed
             || *never_ships
             || *leaves_lines
         {
-            SchemaVersion::EIGHTH
+            SchemaVersion(8)
         } else if *came_back > 0 || replaced_by.is_some() || lines.is_some() {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         } else if *shipped > 0 || replaces.is_some() || bundle.is_some() {
-            SchemaVersion::SIXTH
+            SchemaVersion(6)
         } else {
-            SchemaVersion::FIFTH
+            SchemaVersion(5)
         }
     }
 }

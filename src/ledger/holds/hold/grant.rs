@@ -11,7 +11,6 @@ use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::pool::PlannedUnits;
 use crate::holds::record::{EXTENSIONS_MAX, HoldRecord, RecordStatus};
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, refuse};
 use crate::{
     BucketRef, Demand, HoldTerms, ItemRef, Ledger, Mode, PauseReason, PlaceRef, Refusal,
@@ -101,7 +100,6 @@ impl Ledger {
             }
             let PlaceInRegion { position, buckets } = bucket.place;
             owner_position(item_ref.item, region, buyer_or_key, buckets) == position
-                || planted(Fault::ForeignBuyer)
         });
         let Some(bucket) = owner else { return refuse(Refusal::NotOwner) };
         let known = self.known_placement(bucket, hashes, buyer, key);
@@ -118,7 +116,6 @@ impl Ledger {
                 refuse(Refusal::RegionClosed)
             }
             Mode::Open => Ok(()),
-            Mode::Paused if planted(Fault::PausedSells) => Ok(()),
             Mode::Paused => refuse(Refusal::ItemPaused { reason: PauseReason::Operator }),
             Mode::Closed => refuse(Refusal::ItemClosed),
         }
@@ -175,13 +172,10 @@ impl Ledger {
         quantity: u64,
     ) -> Checked<Option<(u64, u64)>> {
         let Some(limit) = limit else { return Ok(None) };
-        let mut usage = match buyer {
+        let usage = match buyer {
             Some(buyer) => self.usage_at(location, bucket, buyer),
             None => BuyerUnits::NONE,
         };
-        if planted(Fault::LimitForgetsSales) {
-            usage.sold = 0;
-        }
         let left = check_limit(limit, usage, quantity)?;
         let Some(buyer) = buyer else { return Ok(None) };
         let secret = &self.context.settings.tag_key;
@@ -201,7 +195,7 @@ impl Ledger {
             return self.check_pool(bucket, &PlannedUnits::only(bucket.key, quantity));
         }
         let free = bucket.reachable(self.context.now.0, quantity, self.context.sweeps_left);
-        if free < quantity && !planted(Fault::StockUnchecked) {
+        if free < quantity {
             return refuse(self.shortage(location.item, bucket, free));
         }
         Ok(free)

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::format::page::tagged::is_default;
+use crate::holds::record::unit_ids::UnitChoice;
 use crate::shop::cart::{BundleRole, CartRole};
-use crate::shop::seats::UnitChoice;
 use crate::{HoldId, Referral, ReturnedUnits, SchemaVersion};
 
 /// The fields that most placements do not have. Each new field of a placement belongs here.
@@ -100,20 +100,20 @@ impl PlaceOptions {
         } = self;
         let is_whole = matches!(cart.as_deref(), Some(CartRole::Whole { .. }));
         if !referrals.is_empty() {
-            SchemaVersion::NINTH
+            SchemaVersion(9)
         } else if pay_within_ms.is_some() || *reacquire || renews.is_some() {
-            SchemaVersion::EIGHTH
+            SchemaVersion(8)
         } else if *confirm
             || *paid
             || is_whole
             || alternatives.is_some()
             || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment)
         {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         } else if replaces.is_some() || returns.is_some() || bundle.is_some() {
-            SchemaVersion::SIXTH
+            SchemaVersion(6)
         } else if choice.is_some() || wait_ms.is_some() || cart.is_some() {
-            SchemaVersion::FIFTH
+            SchemaVersion(5)
         } else {
             SchemaVersion::FIRST
         }

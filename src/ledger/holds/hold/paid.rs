@@ -25,11 +25,11 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::pool::{PlannedUnits, PoolNeeds};
+use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::parts::OwnedParts;
+use crate::holds::record::unit_ids::{UnitChoice, UnitIds};
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::CartPart;
 use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
-use crate::shop::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,

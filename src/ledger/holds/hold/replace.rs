@@ -21,11 +21,10 @@ use super::transitions::{HoldEffect, HoldRef};
 use crate::format::page::tagged::is_default;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
+use crate::holds::record::cart_parts::{CartPart, LinePart, ReturnTotals};
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
+use crate::holds::record::unit_ids::UnitIds;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::planted::{Fault, planted};
-use crate::shop::cart::{CartPart, LinePart, ReturnTotals};
-use crate::shop::seats::UnitIds;
 use crate::validate::{self, Checked, check_retry, infeasible, refuse, require};
 use crate::{
     Answer, Demand, HoldId, HoldRules, Ledger, Obstacle, PlaceOptions, PlacePlan, PlaceRef,
@@ -406,9 +405,7 @@ impl Ledger {
         bucket: &Bucket,
         extra: u64,
     ) -> Checked<u64> {
-        if !planted(Fault::SuccessorPassesList) {
-            self.check_not_promised(bucket)?;
-        }
+        self.check_not_promised(bucket)?;
         self.check_stock(at, bucket, extra)
     }
 

@@ -19,7 +19,8 @@ use super::paid::PAID_NOTE;
 use super::transitions::HoldRef;
 use crate::holds::item::StoredItem;
 use crate::holds::record::RecordStatus;
-use crate::shop::cart::{CartPart, RECOVERY_NOTE, WholeLine};
+use crate::holds::record::cart_parts::CartPart;
+use crate::shop::cart::{RECOVERY_NOTE, WholeLine};
 use crate::shop::order::ChangeObstacle;
 use crate::{
     Answer, ChangeOrder, Command, HoldId, Ledger, Mode, NameRef, OrderBook, PauseReason, PlaceRef,

@@ -12,8 +12,9 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::paid::PAID_NOTE;
 use super::replace::Successor;
 use super::transitions::HoldRef;
+use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::shop::cart::{CartPart, RECOVERY_NOTE};
+use crate::shop::cart::RECOVERY_NOTE;
 use crate::validate::{Checked, refuse};
 use crate::{HoldId, Ledger, RecordAddress, Refusal, Rule, ScopeRef, unquoted};
 

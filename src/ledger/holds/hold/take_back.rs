@@ -2,9 +2,9 @@
 
 use super::transitions::HoldRef;
 use crate::holds::record::HoldRecord;
+use crate::holds::record::cart_parts::{CameBack, Unsent};
+use crate::holds::record::cart_parts::{PartSite, ReturnTotals};
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{PartSite, ReturnTotals};
-use crate::shop::shelf::shipments::{CameBack, Unsent};
 use crate::validate::{Checked, invalid, refuse};
 use crate::{Answer, HoldView, Ledger, RecordAddress, Refusal, ReturnOptions, Rule};
 

@@ -9,13 +9,12 @@
 use super::grant::{KeyLocation, LocatedKey};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
+use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::parts::OwnedParts;
+use crate::holds::record::unit_ids::UnitIds;
 use crate::holds::record::{
     HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
 };
-use crate::planted::{Fault, planted};
-use crate::shop::cart::CartPart;
-use crate::shop::seats::UnitIds;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse};
 use crate::{
     Answer, BucketRef, Demand, HoldId, HoldView, Ledger, RecordAddress, Refusal, Rule, validate,
@@ -267,15 +266,6 @@ impl Ledger {
             bucket.reclaim(grant.quantity, context);
         }
         let revision = context.index.0;
-        if planted(Fault::ExpiredCreditsTwice)
-            && matches!(effect, HoldEffect::Release)
-            && let Some(record) = bucket.record(slot, sequence)
-            && record.status == RecordStatus::Expired
-        {
-            let units = record.quantity;
-            bucket.touch(context);
-            bucket.stock.corrupt(units);
-        }
         bucket.update_with(slot, sequence, note, change.parts.as_ref(), context, |record| {
             if effect.on(record) {
                 record.revision = revision;
@@ -304,7 +294,6 @@ impl HoldEffect {
             }
             HoldEffect::Release => record.status = RecordStatus::Released,
             HoldEffect::Return { units } => {
-                let units = if planted(Fault::ReturnsAll) { record.sold } else { units };
                 record.sold = record.sold.saturating_sub(units);
                 if record.sold == 0 {
                     record.status = RecordStatus::Returned;

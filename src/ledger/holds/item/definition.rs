@@ -98,17 +98,17 @@ impl Definition {
             shares_shelf,
         } = settings;
         if local_regions.is_some() || *shares_shelf {
-            SchemaVersion::TENTH
+            SchemaVersion(10)
         } else if *collapsed {
-            SchemaVersion::NINTH
+            SchemaVersion(9)
         } else if payment_ms.is_some() || ships.is_some() {
-            SchemaVersion::EIGHTH
+            SchemaVersion(8)
         } else if sold_retention_ms.is_some() {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         } else if includes.is_some() {
-            SchemaVersion::SIXTH
+            SchemaVersion(6)
         } else if draw.is_some() || waiting.is_some() {
-            SchemaVersion::FIFTH
+            SchemaVersion(5)
         } else if *buyer_required {
             SchemaVersion::BUYER_REQUIRED
         } else {

@@ -6,7 +6,6 @@
 //! home shard's leader repeats `EraseCopy` to each shard until `CopyState::Erased` is logged.
 
 use super::lookup::first_bucket;
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, refuse};
 use crate::{BucketRef, Delete, ItemRef, Ledger, Mode, Refusal, UnixMs};
 
@@ -29,7 +28,7 @@ impl Ledger {
 
     pub(crate) fn check_no_open_holds(&self, key: ItemRef) -> Checked<()> {
         let held = self.held_here(key);
-        if held > 0 && !planted(Fault::DeletesHeld) {
+        if held > 0 {
             return refuse(Refusal::OpenHolds { held });
         }
         let waiting = self.context.waiting.totals(first_bucket(key)).units;

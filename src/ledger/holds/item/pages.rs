@@ -21,7 +21,7 @@ impl ItemRecord {
     /// Appends the encoding, which the digest covers.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         value::encode(self, out);
-        if self.definition.terms.since() > SchemaVersion::FIFTH {
+        if self.definition.terms.since() > SchemaVersion(5) {
             tagged::encode(&*self.definition.terms, out);
         }
         if self.has_moved_quotas {
@@ -61,7 +61,7 @@ impl ItemRecord {
         }
         let (mut record, tail) = value::split::<ItemRecord>(bytes)?;
         let terms: Definition = tagged::decode(tail)?;
-        let needs_tail = terms.since() > SchemaVersion::FIFTH && terms.metadata.is_empty();
+        let needs_tail = terms.since() > SchemaVersion(5) && terms.metadata.is_empty();
         if !needs_tail {
             return None;
         }

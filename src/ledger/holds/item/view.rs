@@ -104,9 +104,9 @@ impl ItemView {
     /// version sets must raise it. See `format/positional/codec.rs`.
     pub(crate) fn since(&self) -> SchemaVersion {
         let of_figures = if self.untracked_short.is_some() {
-            SchemaVersion::SEVENTH
+            SchemaVersion(7)
         } else if self.shelf.is_some() {
-            SchemaVersion::SIXTH
+            SchemaVersion(6)
         } else {
             SchemaVersion::FIRST
         };

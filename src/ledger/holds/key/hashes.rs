@@ -21,7 +21,7 @@ const SEED_TERMS: u64 = 0x7465_726d;
 
 /// Returns the home shard of an item: the same on every node, for the life of the cluster.
 ///
-/// This does not hold in a cluster that was founded with `--shop`, or regrouped. There, read the
+/// This does not hold in a cluster with homes by tenant. There, read the
 /// item's `layout.home_shard`.
 pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
     // Runs for every command. Valid names fit inline, which avoids an allocation.

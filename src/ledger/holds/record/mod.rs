@@ -3,9 +3,12 @@
 //! Records are stored encoded (`holds/record/encoding.rs`) in chunks (`holds/slot/chunk.rs`).
 //! [`HoldRecord`] is the decoded form, which borrows its strings.
 
+pub(crate) mod cart_parts;
 pub(crate) mod encoding;
+pub(crate) mod order_parts;
 pub(crate) mod parts;
 pub(crate) mod summary;
+pub(crate) mod unit_ids;
 
 use serde::{Deserialize, Serialize};
 

@@ -17,8 +17,9 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::HoldRecord;
+pub(crate) use crate::holds::record::cart_parts::BundleLine;
+pub(crate) use crate::holds::record::cart_parts::PartSite;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
-use crate::planted::{Fault, planted};
 use crate::shop::order::distant::{DistantLines, SeenTotals};
 use crate::validate::{Checked, invalid, is_wide_name, refuse, require};
 use crate::{Answer, Define, HoldView, ItemRef, ItemSettings, Ledger, NameRef, PlaceRef, Refusal};
@@ -75,15 +76,6 @@ pub(super) struct AddedLine {
     pub(super) each: u64,
 }
 
-/// The line that holds one part of a bundle.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartSite {
-    pub line: u8,
-    pub site: LineSite,
-    /// The line's units for one unit of the bundle.
-    pub each: u64,
-}
-
 impl Expansion {
     /// Adds the fingerprint of the cart's own item, or of its next requested line.
     pub(super) fn identify(&mut self, print: Option<u64>) {
@@ -112,18 +104,6 @@ impl Expansion {
         }
         parts
     }
-}
-
-/// The record part of a line that is a bundle, or a part of one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BundleLine {
-    Bundle(Vec<PartSite>),
-    /// Has the last totals that the bundle has delivered.
-    Part(ReturnTotals),
-}
-
-impl RecordPart for BundleLine {
-    const TAG: PartTag = PartTag::BundleLine;
 }
 
 /// The facts that bundles, and the returns that reach lines, add to a hold.
@@ -268,8 +248,7 @@ impl StoredItem {
         };
         require(place.buyer.is_some(), "buyer", "is required, because the item is a bundle")?;
         require(place.options.wait_ms.is_none(), "wait_ms", "cannot be used on a bundle")?;
-        let is_current = expanded_from == fingerprint(includes)
-            || (expanded_from.is_some() && planted(Fault::StaleExpansion));
+        let is_current = expanded_from == fingerprint(includes);
         if is_current && place.options.cart.is_some() {
             return Ok(());
         }

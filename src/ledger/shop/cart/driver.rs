@@ -13,7 +13,6 @@ use super::{
 };
 use crate::collect::CollectTree;
 use crate::format::page::value;
-use crate::planted::{Fault, planted};
 use crate::shop::order::placement::{CartLimits, OrderHash};
 use crate::shop::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::{
@@ -405,9 +404,6 @@ impl<'a> CartDriver<'a> {
             CartStep::Probe(at) => {
                 self.survey.doubtful.retain(|other| *other != at);
                 self.note_refusal(at, answer);
-                if planted(Fault::OwnLineRefuses) {
-                    return self.line_refused(None);
-                }
             }
             CartStep::Move(None) => {
                 let Answer::Hold { hold, .. } = answer else { return self.decided(answer) };
@@ -441,7 +437,7 @@ impl<'a> CartDriver<'a> {
         let now = self.cart.as_ref().map_or(self.survey.open_by, |cart| cart.now);
         let is_early =
             matches!(refusal, Refusal::SaleNotOpen { opens_at: Some(opens), .. } if opens <= now);
-        if is_early && !planted(Fault::EarlyLineRefused) {
+        if is_early {
             return;
         }
         self.survey.refused.get_or_insert((at, refusal));
@@ -471,7 +467,7 @@ impl<'a> CartDriver<'a> {
             if !hold.is_gathering() {
                 return Some(CartOutcome::Known(hold));
             }
-            if !self.order.is_expanded_as(&hold) && !planted(Fault::ResumesOtherParts) {
+            if !self.order.is_expanded_as(&hold) {
                 return Some(CartOutcome::OtherParts(hold));
             }
             self.cart = Some(hold);

@@ -12,7 +12,6 @@ use super::CartProgress;
 use super::settle::SETTLED_LINES_MAX;
 use crate::holds::bucket::HOUR_MS;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::planted::{Fault, planted};
 use crate::{BucketRef, HoldId, HoldView, ItemRef, Ledger, NameRef, RecordAddress, UnixMs};
 
 impl HoldId {
@@ -58,12 +57,10 @@ impl CartShare {
         let is_held = record.status == RecordStatus::Held;
         let is_cart = CartProgress::of(record).is_some_and(|cart| !cart.lines_ended);
         let owes_returns = record.owes_returns();
-        let is_unfinished = owes_returns
-            || (is_cart && !planted(Fault::ForgetsOwingCart))
-            || (is_held && record.is_line() && !planted(Fault::ForgetsHeldLine));
+        let is_unfinished = owes_returns || is_cart || (is_held && record.is_line());
         CartShare {
             unfinished: is_unfinished.then_some(record.placed_at / HOUR_MS),
-            owes: owes_returns || (is_cart && (!is_held || planted(Fault::ClockEndsLines))),
+            owes: owes_returns || (is_cart && !is_held),
         }
     }
 }
@@ -115,9 +112,6 @@ impl CartIndex {
 
     /// Returns the number of records that forbid deleting a bucket.
     pub(crate) fn unfinished_in(&self, bucket: BucketRef) -> u64 {
-        if planted(Fault::DeletesOwingCart) {
-            return 0;
-        }
         let hours = self.unfinished.range((bucket, 0)..=(bucket, u64::MAX));
         hours.fold(0, |sum, (_, count)| sum.saturating_add(*count))
     }

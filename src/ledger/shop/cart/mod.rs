@@ -39,7 +39,7 @@ pub(crate) use self::attached::AttachedLine;
 pub(crate) use self::broken::is_lost_line;
 pub use self::broken::{BrokenCart, CartHold};
 pub(crate) use self::bundle::check_size;
-pub(crate) use self::bundle::{BundleFacts, BundleLine, BundleRole, PartSite};
+pub(crate) use self::bundle::{BundleFacts, BundleLine, BundleRole};
 pub use self::bundle::{BundlePart, PART_UNITS_MAX};
 pub use self::driver::{CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal};
 pub(crate) use self::line_set::LineSet;
@@ -58,11 +58,11 @@ use std::fmt::NumBuffer;
 use serde::{Deserialize, Serialize};
 
 use crate::format::page::value;
-use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart, RecordParts};
+pub use crate::holds::record::cart_parts::{CartPart, CartTerms, LinePart, LineSite};
+use crate::holds::record::parts::{OwnedParts, RecordParts};
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::planted::{Fault, planted};
 use crate::{
-    BucketRef, Command, EndLine, HoldId, HoldState, HoldView, LinesEnded, ReadLine, ShardId, UnixMs,
+    BucketRef, Command, EndLine, HoldId, HoldState, HoldView, LinesEnded, ReadLine, ShardId,
 };
 
 /// The most lines of one cart.
@@ -78,23 +78,6 @@ pub(crate) const UNPLACED_LINE_KEY: &str = "hld_00000000000000000000000000000000
 /// The key of a probe for a purchase that has begun: the second one of the id 0. A node of any
 /// release reads it as an ordinary probe, which a new option or role would not allow.
 const CONTINUED_PROBE_KEY: &str = "hld_00000000000000000000000000000000\u{1f}1";
-
-/// The bucket that owns a line's buyer. Buyers never change buckets, nor buckets shards.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LineSite {
-    pub shard: ShardId,
-    pub bucket: BucketRef,
-}
-
-/// The terms that a cart is placed with.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CartTerms {
-    /// A hash of the lines as requested, to compare retries.
-    pub(crate) request: u64,
-    /// The longest life that the cart's item and all its lines' items allow, in ms.
-    pub(crate) life_ms: u64,
-    pub sites: Vec<LineSite>,
-}
 
 /// The role of a placement in a cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,20 +111,6 @@ impl CartRole {
     }
 }
 
-/// The record part of a cart.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CartPart {
-    pub terms: CartTerms,
-    /// Whether the cart has ever had all its lines.
-    pub is_gathered: bool,
-    /// Whether every line has acknowledged the cart's end.
-    pub lines_ended: bool,
-}
-
-impl RecordPart for CartPart {
-    const TAG: PartTag = PartTag::Cart;
-}
-
 impl CartPart {
     /// Returns the parts of a cart after step 3, and its longest life in ms. Decodes no line.
     fn gathered(parts: RecordParts<'_>) -> Option<(OwnedParts, u64)> {
@@ -168,18 +137,6 @@ impl CartProgress {
     fn written(self, parts: RecordParts<'_>) -> Option<OwnedParts> {
         parts.with_ending::<CartPart>(&[self.is_gathered.into(), self.lines_ended.into()])
     }
-}
-
-/// The record part of a line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LinePart {
-    pub cart: HoldId,
-    /// The latest deadline that the cart can get. A cart's line shows it as its own.
-    pub latest: UnixMs,
-}
-
-impl RecordPart for LinePart {
-    const TAG: PartTag = PartTag::Line;
 }
 
 /// Identifies a line, whether or not it was placed.
@@ -299,12 +256,9 @@ impl HoldView {
     /// applied state, so a decision is final. The exception is an order that is confirmed late,
     /// which leaves no line for an older decision to end.
     pub fn sells_lines(&self) -> Option<bool> {
-        let is_nearly_due = self.expires_at.0.saturating_sub(self.now.0) <= 100;
         match self.state {
-            HoldState::Held if planted(Fault::ClockEndsLines) && is_nearly_due => Some(false),
             HoldState::Held | HoldState::Waiting => None,
-            HoldState::Sold => Some(true),
-            HoldState::Returned => Some(!planted(Fault::ReturnReleasesLines)),
+            HoldState::Sold | HoldState::Returned => Some(true),
             HoldState::Released | HoldState::Expired => Some(false),
         }
     }

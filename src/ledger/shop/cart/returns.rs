@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{BundleFacts, PartSite};
 use super::{LinePart, LineRef, LineSet, line_key};
+pub(crate) use crate::holds::record::cart_parts::ReturnTotals;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::order::distant::DistantLines;
@@ -25,43 +26,6 @@ use crate::{
     Answer, Command, HoldId, HoldState, HoldView, LineNote, LinesReturned, NoteLines, PartParcels,
     Refusal, ReturnLine, ReturnOptions, ShardId,
 };
-
-/// Running totals of returned units. Neither ever falls.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReturnTotals {
-    pub(crate) restocked: u64,
-    pub(crate) written_off: u64,
-}
-
-impl ReturnTotals {
-    pub(crate) fn of(units: u64, is_written_off: bool) -> ReturnTotals {
-        let written_off = if is_written_off { units } else { 0 };
-        ReturnTotals { restocked: units.saturating_sub(written_off), written_off }
-    }
-
-    pub(crate) fn units(self) -> u64 {
-        self.restocked.saturating_add(self.written_off)
-    }
-
-    /// Iterates over the totals above zero, each with whether it is written off.
-    pub(crate) fn by_write_off(self) -> impl Iterator<Item = (u64, bool)> {
-        let totals = [(self.written_off, true), (self.restocked, false)];
-        totals.into_iter().filter(|(units, _)| *units > 0)
-    }
-
-    /// Combines each total with its counterpart.
-    pub(crate) fn with(self, other: ReturnTotals, combine: fn(u64, u64) -> u64) -> ReturnTotals {
-        ReturnTotals {
-            restocked: combine(self.restocked, other.restocked),
-            written_off: combine(self.written_off, other.written_off),
-        }
-    }
-
-    /// Combines each total with a part's units for one unit of its bundle.
-    pub(super) fn scaled(self, each: u64, scale: fn(u64, u64) -> u64) -> ReturnTotals {
-        self.with(ReturnTotals { restocked: each, written_off: each }, scale)
-    }
-}
 
 /// The returns that a hold passes on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

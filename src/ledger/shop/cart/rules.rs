@@ -7,7 +7,6 @@ use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::planted::{Fault, planted};
 use crate::shop::order::typed::HoldKind;
 use crate::shop::shelf::shipments::NeverShips;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
@@ -56,7 +55,7 @@ impl Ledger {
         require(place.options.wait_ms.is_none(), "wait_ms", "cannot be used in a cart")?;
         let CartRole::Line { part, bucket, life_ms } = role else { return Ok(()) };
         require(is_line_key(place.key), "key", "must be the key of a line")?;
-        if location.bucket != *bucket && !planted(Fault::LineOfSuccessor) {
+        if location.bucket != *bucket {
             // An older item of this name is a leftover copy, which a fresh layout avoids.
             // The same item's copy has yet to hear of a collapse.
             let is_older =
@@ -111,8 +110,7 @@ impl Ledger {
             }
             CartRole::Line { part, .. } => {
                 plan.parts.set(part);
-                let expires = planted(Fault::LineExpires);
-                plan.expires_at = Some(if expires { part.latest.0 } else { u64::MAX });
+                plan.expires_at = Some(u64::MAX);
             }
         }
         if !item.ships() {
@@ -175,13 +173,13 @@ impl Ledger {
         let may_reacquire = match hold.kind() {
             HoldKind::Single => return Ok(()),
             HoldKind::Line(cart) => return refuse(Refusal::PartOfCart { cart }),
-            HoldKind::Cart => planted(Fault::CartReacquired),
+            HoldKind::Cart => false,
             HoldKind::Order(_) => self.keeps_tenants_whole(),
         };
         if matches!(arguments, HoldOperation::Release { .. }) {
             return Ok(());
         }
-        if record.is_gathering(now) && !planted(Fault::ConfirmsGathering) {
+        if record.is_gathering(now) {
             return refuse(Refusal::Gathering);
         }
         if record.status_at(now) == RecordStatus::Expired && !may_reacquire {

@@ -38,7 +38,7 @@ pub(crate) use self::volume::RowId;
 pub use self::volume::{FiledHit, Volume, VolumeName};
 use crate::Ledger;
 
-/// The history of a cluster that was founded with `--shop`, in ms: ten years.
+/// The history of a new shop, in ms: ten years.
 pub const SHOP_HISTORY_MS: u64 = 3_660 * 86_400_000;
 /// The longest history, in ms: a hundred years.
 pub const HISTORY_MS_MAX: u64 = 10 * SHOP_HISTORY_MS;

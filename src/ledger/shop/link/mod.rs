@@ -22,7 +22,6 @@ use siphasher::sip::SipHasher24;
 pub(crate) use self::pages::LinkPages;
 use crate::holds::item::StoredItem;
 use crate::holds::item::lookup::first_bucket;
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, require};
 use crate::{Answer, ItemName, ItemRef, Ledger, Mode, Refusal};
 
@@ -150,16 +149,13 @@ impl Ledger {
     /// The id depends on the cluster's key, which a restore keeps, and not on the cluster's id.
     pub(crate) fn stock_id(&self, key: ItemRef, item: &StoredItem) -> StockId {
         let ItemName { tenant, item: name } = &item.record.name;
-        let number = if planted(Fault::StockIdOutlivesItem) { 0 } else { key.item.0 };
+        let number = key.item.0;
         let mut hasher = SipHasher24::new_with_key(&self.context.settings.tag_key);
         for text in ["stock", tenant, name] {
             hasher.write(text.as_bytes());
             hasher.write(&[0]);
         }
         hasher.write(&number.to_be_bytes());
-        if planted(Fault::RestoreChangesStockId) {
-            hasher.write_usize(self.recoveries.get().len());
-        }
         StockId(hasher.finish())
     }
 

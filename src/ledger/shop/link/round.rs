@@ -15,7 +15,6 @@
 //! call fails takes no further part in the round, because its counters are then unknown.
 
 use super::{ItemLinks, LinkCounter, LinkState, StockId};
-use crate::planted::{Fault, planted};
 
 /// One transfer is at most this part of all totals. A cut strands no more for a pair of regions.
 const TRANSFER_PARTS: u64 = 20;
@@ -97,13 +96,6 @@ impl LinkRound {
             self.supplied.push(call.peer);
         }
         let Some(region) = self.regions.get_mut(call.region) else { return };
-        if planted(Fault::LinkTrustsRequest)
-            && let (None, Some(own), LinkCounter::Sent(sent)) =
-                (&answer, &mut *region, call.counter)
-        {
-            let links = own.links.iter_mut().filter(|link| link.peer == call.peer_id);
-            return links.for_each(|link| link.sent = sent);
-        }
         *region = answer;
     }
 

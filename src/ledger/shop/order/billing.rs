@@ -6,21 +6,11 @@
 //! | passed on by an exchange | yes: their money stays with the successor |
 //! | of a bundle's part | only shipped ones that the buyer keeps without their bundle |
 
-use serde::{Deserialize, Serialize};
-
 use crate::holds::hold::replace::Successor;
 use crate::holds::record::HoldRecord;
-use crate::holds::record::parts::{PartTag, RecordPart};
+pub(crate) use crate::holds::record::order_parts::ExchangedUnits;
 use crate::shop::cart::BundleLine;
 use crate::{HoldState, HoldView};
-
-/// The record part with the running total of the units that a line has given to exchanges.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct ExchangedUnits(pub(crate) u64);
-
-impl RecordPart for ExchangedUnits {
-    const TAG: PartTag = PartTag::Exchanged;
-}
 
 /// Returns how many of the units that a line has `given_back` went to exchanges, if that is known.
 /// `counted` is the line's [`ExchangedUnits`].

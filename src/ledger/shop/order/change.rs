@@ -10,15 +10,15 @@
 //!
 //! `change_returns.rs` checks the returns.
 
-use serde::{Deserialize, Serialize};
-
 use super::ORDER_LINES_MAX;
 use super::change_returns::LineReturn;
 use super::distant::DistantLines;
 use super::handover::OrderHandover;
 use super::shipping::ShippedLines;
 use super::typed::{OrderRef, OrderedLine};
-use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
+pub(crate) use crate::holds::record::order_parts::AddedBy;
+pub(crate) use crate::holds::record::order_parts::{AppendedLine, OrderChanges};
+use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus};
 use crate::shop::cart::line_check::Exemptions;
 use crate::shop::cart::local::LocalItems;
@@ -33,33 +33,6 @@ use crate::{
 /// The advice for an order that cannot take a change.
 pub(crate) const SECOND_ORDER: &str =
     "Place a second order with the same `reference`, and return units by the ids of their lines";
-
-/// The record part of a changed order.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OrderChanges {
-    /// The number of changes that have acted.
-    pub count: u8,
-    /// The lines that follow those of the placement.
-    pub lines: Vec<AppendedLine>,
-}
-
-impl RecordPart for OrderChanges {
-    const TAG: PartTag = PartTag::Changes;
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AppendedLine {
-    pub(crate) site: LineSite,
-    pub(crate) is_part: bool,
-}
-
-/// The record part of an appended line: the number of its change, from 1.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct AddedBy(pub(crate) u8);
-
-impl RecordPart for AddedBy {
-    const TAG: PartTag = PartTag::AddedBy;
-}
 
 impl HoldView {
     pub(crate) fn appended_lines(&self) -> &[AppendedLine] {

@@ -4,25 +4,16 @@
 //! inherits, so neither repeats nor edits keep units for ever. The deadline gives no verdict: it
 //! only tells the shop when to stop waiting.
 
-use serde::{Deserialize, Serialize};
-
 use super::typed::OrderRef;
 use crate::holds::record::HoldRecord;
-use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
+pub(crate) use crate::holds::record::order_parts::PayBy;
+use crate::holds::record::parts::OwnedParts;
 use crate::shop::cart::{CartPart, LinePart};
 use crate::validate::{Checked, require};
 use crate::{Answer, HoldState, HoldView, Ledger, PlaceRef, RecordAddress, Rule, UnixMs};
 
 /// The longest time for a payment, in ms: 60 days, the longest usual term of an invoice.
 pub const PAYMENT_MS_MAX: u64 = 60 * 86_400_000;
-
-/// The record part of an order whose payment has begun: the ledger time at which it is over.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct PayBy(pub(crate) u64);
-
-impl RecordPart for PayBy {
-    const TAG: PartTag = PartTag::PayBy;
-}
 
 impl PlaceRef<'_> {
     /// Refuses a misplaced or excessive `pay_within_ms` or `reacquire`.

@@ -15,8 +15,6 @@
 //!   the key has no order.
 //! - If a line on another shard is refused, the new order expires. It is never released.
 
-use serde::{Deserialize, Serialize};
-
 use super::handover::OrderHandover;
 use super::payment::PayBy;
 use super::placement::OrderPlacement;
@@ -25,21 +23,12 @@ use crate::holds::hold::grant::KeyLocation;
 use crate::holds::hold::replace::{Predecessor, Successor};
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::RecordStatus;
-use crate::holds::record::parts::{PartTag, RecordPart};
+pub(crate) use crate::holds::record::order_parts::Renews;
 use crate::shop::cart::CartPart;
 use crate::validate::{Checked, refuse};
 use crate::{
-    Answer, Demand, HoldId, HoldView, Ledger, PlaceOptions, PlacePlan, PlaceRef, RecordAddress,
-    Refusal,
+    Answer, Demand, HoldView, Ledger, PlaceOptions, PlacePlan, PlaceRef, RecordAddress, Refusal,
 };
-
-/// The record part of a renewed order: the id under which it last had all its lines.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Renews(pub(crate) HoldId);
-
-impl RecordPart for Renews {
-    const TAG: PartTag = PartTag::Renews;
-}
 
 /// The effect of a placement on the order that its key has.
 #[derive(Debug, Clone, Copy)]

@@ -114,7 +114,7 @@ pub(super) fn needs_new_order(
     let was_order = rows.iter().any(|sale| sale.as_order || replaces_order(ledgers, sale));
     // The backup may predate orders. One upgraded shard suffices, as an idle one keeps old rules.
     let knows_orders =
-        |ledger: &Ledger| ledger.schema().max(ledger.rules_version()) >= SchemaVersion::SEVENTH;
+        |ledger: &Ledger| ledger.schema().max(ledger.rules_version()) >= SchemaVersion(7);
     was_order && ledgers.any(knows_orders)
 }
 

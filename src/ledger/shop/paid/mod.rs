@@ -65,7 +65,7 @@ use self::shards::is_sold;
 pub use self::shards::{
     Shards, add_parts, cart_id, hold_by_id, hold_of, includes_of, receipt, seats_of, unit_ids,
 };
-pub use self::spelling::{is_digits, is_scientific, key_family, loose};
+pub use self::spelling::{decoded_again, is_digits, is_scientific, key_family, loose};
 pub use self::successors::{PredecessorName, SalePredecessor};
 use crate::collect::CollectTree;
 use crate::{HoldId, HoldView, ItemName, KeyScope, Place};

@@ -9,8 +9,6 @@ use crate::unquoted;
 
 /// The digits of a number that a spreadsheet keeps.
 const DIGITS_KEPT: usize = 15;
-/// The characters of Windows-1252 from 0x80 to 0x9f.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 /// The short names of the months in English, and the German ones that differ.
 const MONTHS: &str = "jan feb mar apr may jun jul aug sep oct nov dec mrz mai okt dez";
 
@@ -122,18 +120,9 @@ fn as_typed(character: char) -> Option<char> {
 }
 
 /// Repairs UTF-8 that was read as Windows-1252.
-fn decoded_again(text: &str) -> Option<String> {
-    let bytes: Option<Vec<u8>> = text.chars().map(windows_1252_byte).collect();
-    String::from_utf8(bytes?).ok()
-}
-
-fn windows_1252_byte(character: char) -> Option<u8> {
-    for (special, byte) in WINDOWS_1252.chars().zip(0x80_u8..) {
-        if special == character {
-            return Some(byte);
-        }
-    }
-    u8::try_from(character).ok()
+pub fn decoded_again(text: &str) -> Option<String> {
+    let (bytes, _, is_lossy) = encoding_rs::WINDOWS_1252.encode(text);
+    String::from_utf8(bytes.into_owned()).ok().filter(|_| !is_lossy)
 }
 
 /// Returns whether a text is one or more ASCII digits.

@@ -21,7 +21,6 @@ use super::ranking::{GroupSizes, RankedRow};
 use super::section::NameTag;
 use super::{Hall, Section, UnitFilter, UnitNumber};
 use crate::Refusal;
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, invalid, refuse};
 
 /// A search among the rows that match a filter.
@@ -46,7 +45,7 @@ impl Hall {
         let Some(search) = self.search(filter, quantity) else {
             return invalid("section", "must be a section of the item");
         };
-        let tidy = search.side_by_side(!planted(Fault::OtherBestSeats));
+        let tidy = search.side_by_side(true);
         if let Some(UnitNumber(first)) = tidy.or_else(|| search.side_by_side(false)) {
             return Ok((first..first + quantity as u32).map(UnitNumber).collect());
         }

@@ -9,7 +9,6 @@ use crate::holds::bucket::Bucket;
 use crate::holds::key::hashes::full_sequence;
 use crate::holds::record::parts::{PartTag, RecordPart, RecordParts};
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::planted::{Fault, planted};
 use crate::{HoldFacts, LogIndex};
 
 /// The part of a record that lists its units.
@@ -112,7 +111,7 @@ impl Bucket {
             hall.occupy(after, hold, context.index);
         }
         self.stock.set_earmark(hall.blocked());
-        if let Some(sale) = before.filter(|it| it.is_sold && !planted(Fault::ResellsReturned)) {
+        if let Some(sale) = before.filter(|it| it.is_sold) {
             self.block_returned(sale, false, context);
         }
     }

@@ -12,7 +12,6 @@ use super::{Hall, Section, UnitShare};
 use crate::context::LedgerContext;
 use crate::format::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::holds::bucket::Bucket;
-use crate::planted::{Fault, planted};
 use crate::{ItemRef, Ledger, LoadError, LogIndex};
 
 /// The share of an entry's clean-up budget that erasing a section uses, in records.
@@ -135,7 +134,7 @@ fn load_hall(
     context: &mut LedgerContext,
 ) -> Option<()> {
     // The index of each section's last change is not stored, so all count as changed now.
-    let index = if planted(Fault::MapUnchangedAtLoad) { LogIndex(0) } else { context.index };
+    let index = context.index;
     let mut sections = Vec::new();
     let item = bucket.key.item_ref();
     for (number, (page, record)) in pages.iter_mut().enumerate() {

@@ -41,7 +41,7 @@ pub struct SectionRecord {
 
 impl SectionRecord {
     pub(crate) fn since(&self) -> SchemaVersion {
-        if self.on_request.is_empty() { SchemaVersion::FIFTH } else { SchemaVersion::SIXTH }
+        if self.on_request.is_empty() { SchemaVersion(5) } else { SchemaVersion(6) }
     }
 }
 

@@ -1,7 +1,5 @@
 //! The rules that named units add to placing, confirming and returning a hold.
 
-use serde::{Deserialize, Serialize};
-
 use super::holds::HoldUnits;
 use super::{Hall, UnitNumber};
 use crate::context::LedgerContext;
@@ -10,8 +8,8 @@ use crate::holds::bucket::Bucket;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::parts::OwnedParts;
+pub use crate::holds::record::unit_ids::{UnitChoice, UnitFilter, UnitIds};
 use crate::holds::record::{OPERATIONS_MAX, RecordStatus};
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, check_retry, invalid, refuse, require};
 use crate::{ItemRef, Ledger, Refusal};
 
@@ -20,52 +18,6 @@ pub const HOLD_UNITS_MAX: usize = 64;
 
 pub(super) const NOT_DISTINCT: &str =
     "must be left out: the item has no sections, so its units have no names";
-
-/// The units that a placement asks for. Without a choice it gets the best of the whole item.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UnitChoice {
-    Named(UnitIds),
-    Best(Box<UnitFilter>),
-}
-
-/// Ids of units, one per line, so that a list takes one allocation.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnitIds(pub String);
-
-impl UnitIds {
-    pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.split('\n')
-    }
-
-    /// Returns the ids in the form in which retries are compared.
-    pub(crate) fn sorted(&self) -> Vec<&str> {
-        let mut ids = Vec::from_iter(self.iter());
-        ids.sort_unstable();
-        ids
-    }
-}
-
-/// Restricts the search for the best units.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnitFilter {
-    pub category: Option<String>,
-    pub section: Option<String>,
-    pub row: Option<String>,
-    pub adjacent: bool,
-}
-
-impl UnitChoice {
-    /// Returns the first field of the request that expresses this choice.
-    pub(super) fn field(&self) -> &'static str {
-        match self {
-            UnitChoice::Named(_) => "units",
-            UnitChoice::Best(filter) if filter.category.is_some() => "category",
-            UnitChoice::Best(filter) if filter.section.is_some() => "section",
-            UnitChoice::Best(filter) if filter.row.is_some() => "row",
-            UnitChoice::Best(_) => "adjacent",
-        }
-    }
-}
 
 /// Returns [`HoldUnits::choice`]. Named units need no hash, because the record lists them.
 pub(super) fn fingerprint(choice: Option<&UnitChoice>) -> u32 {
@@ -143,14 +95,13 @@ impl Bucket {
 
     /// Refuses if any of the units is blocked, sold, or in a hold that is not due.
     pub(super) fn check_free(&self, hall: &Hall, units: &[UnitNumber], now: u64) -> Checked<()> {
-        let now = if planted(Fault::DueSeatTaken) { 0 } else { now };
         let mut taken = Vec::new();
         let mut may_return = true;
         for unit in units {
             let status = self.holder_of(*unit).map(|(_, _, record)| record.status_at(now));
             let is_gone = status == Some(RecordStatus::Sold)
                 || hall.sections[unit.section()].is_blocked(unit.position());
-            if is_gone || (status == Some(RecordStatus::Held) && !planted(Fault::SeatHeldTwice)) {
+            if is_gone || status == Some(RecordStatus::Held) {
                 taken.push(hall.id_of(*unit));
                 may_return &= !is_gone;
             }

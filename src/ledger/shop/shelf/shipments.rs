@@ -12,8 +12,8 @@ use crate::compact::SmallMap;
 use crate::holds::bucket::retention::KeptUntil;
 use crate::holds::bucket::{Bucket, HOUR_MS};
 use crate::holds::record::HoldRecord;
+pub(crate) use crate::holds::record::cart_parts::{CameBack, Unsent};
 use crate::holds::record::parts::{PartTag, RecordPart};
-use crate::planted::{Fault, planted};
 use crate::shop::cart::ReturnTotals;
 use crate::stock::shift;
 use crate::{ItemRef, Ledger};
@@ -24,23 +24,6 @@ pub(crate) struct Shipped(pub(crate) u64);
 
 impl RecordPart for Shipped {
     const TAG: PartTag = PartTag::Shipped;
-}
-
-/// The record part with the running totals of a hold's returns after shipment.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct CameBack(pub(crate) ReturnTotals);
-
-impl RecordPart for CameBack {
-    const TAG: PartTag = PartTag::CameBack;
-}
-
-/// The record part with the running totals of the units that never ship, and came back together
-/// with a parcel: a ticket with its cap, or the voucher of a gift set.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Unsent(pub(crate) ReturnTotals);
-
-impl RecordPart for Unsent {
-    const TAG: PartTag = PartTag::Unsent;
 }
 
 /// The record part of a cart or a line whose item had `ships: false` at its placement.
@@ -152,7 +135,7 @@ impl Bucket {
     }
 
     fn keeps_unshipped(&self) -> bool {
-        self.is_on_tracked_shelf() && !planted(Fault::PreOrderForgotten)
+        self.is_on_tracked_shelf()
     }
 
     /// Returns whether a sale may have to be kept beyond its retention.

@@ -7,7 +7,6 @@
 use super::{ShelfChange, TrackedShelf};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
-use crate::planted::{Fault, planted};
 use crate::shop::seats::UnitShare;
 use crate::validate::{Checked, require};
 use crate::{Answer, BucketId, BucketRef, Ledger, RecordAddress, Rule};
@@ -48,7 +47,7 @@ impl Ledger {
         let Some(bucket) = self.buckets.get_mut(&key) else { return answer };
         let sold_after = bucket.record(slot, sequence).map_or(0, |record| record.sold);
         let units = sold_before.saturating_sub(sold_after);
-        if units == 0 || planted(Fault::WriteOffRestocks) {
+        if units == 0 {
             return answer;
         }
         let item = key.item_ref();

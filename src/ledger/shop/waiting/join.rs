@@ -5,7 +5,6 @@ use super::list::{WAITING_UNITS_MAX, WaitList};
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::grant::KeyLocation;
 use crate::holds::item::StoredItem;
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, invalid, refuse, require};
 use crate::{Answer, Demand, Ledger, PlacePlan, PlaceRef, Refusal, WaitingRules};
 
@@ -22,7 +21,7 @@ impl Ledger {
         let now = self.context.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
         let mut plan = PlacePlan::new(location, Demand::default());
-        let limit = item.rules.limit.filter(|_| !planted(Fault::WaitSkipsLimit));
+        let limit = item.rules.limit;
         match self.grant(location, bucket, place.buyer, limit, place.quantity) {
             Ok(demand) => (plan.demand, wait.offered_at) = (demand, Some(now)),
             Err(answer) if lacks_units(&answer) => {
@@ -44,8 +43,7 @@ impl Ledger {
     pub(crate) fn check_not_promised(&self, bucket: &Bucket) -> Checked<()> {
         let Some(list) = self.context.waiting.lists.get(&bucket.key) else { return Ok(()) };
         let free = self.on_sale_with(bucket);
-        let promised = if planted(Fault::DueUnitsSniped) { bucket.stock.available() } else { free };
-        if list.first_covered_by(promised).is_none() {
+        if list.first_covered_by(free).is_none() {
             return Ok(());
         }
         refuse(Refusal::InsufficientStock { available: free.saturating_sub(list.totals.units) })

@@ -13,7 +13,6 @@ use crate::context::{LedgerContext, reschedule};
 use crate::holds::bucket::Bucket;
 use crate::holds::record::RecordStatus;
 use crate::holds::slot::chunk::chunk_of;
-use crate::planted::{Fault, planted};
 use crate::{BucketRef, Ledger, Mode};
 
 /// The greatest budget of an entry, in steps. Part of the log format.
@@ -123,9 +122,9 @@ impl Ledger {
         }
         if let Some(hold) = list.first_covered_by(bucket.sellable(now))
             && item.record.regions.iter().any(|it| self.check_on_sale(item, it.ordinal).is_ok())
-            && (self.check_sale_window(item).is_ok() || planted(Fault::OfferSkipsWindow))
+            && self.check_sale_window(item).is_ok()
         {
-            let is_live = hold.ends_at > now || planted(Fault::LapsedWaitServed);
+            let is_live = hold.ends_at > now;
             return Some(if is_live { ListStep::Offer(hold) } else { ListStep::End(hold) });
         }
         list.first_to_end().filter(|hold| hold.ends_at <= now).map(ListStep::End)
@@ -134,7 +133,7 @@ impl Ledger {
     /// Returns the earliest time at which the list can have work without a command.
     fn next_visit(&self, key: BucketRef) -> Option<u64> {
         let now = self.context.now.0;
-        if self.next_step(key).is_some() && !planted(Fault::BacklogForgotten) {
+        if self.next_step(key).is_some() {
             return Some(now);
         }
         let ends_at = self.context.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Definition;
 use crate::holds::item::StoredItem;
-use crate::planted::{Fault, planted};
 use crate::validate::{Checked, LIFETIME_MS_LIMIT, require};
 
 /// The limits of an item's waiting list.
@@ -41,7 +40,7 @@ impl Definition {
     /// Returns the longest time from a placement to its last deadline, in ms. Retention counts from
     /// the placement, so it must include the wait.
     pub(crate) fn longest_life_ms(&self) -> u64 {
-        let waiting = self.settings.waiting.filter(|_| !planted(Fault::WaitNotRetained));
+        let waiting = self.settings.waiting;
         self.rules.lifetime_ms_max.saturating_add(waiting.map_or(0, |rules| rules.longest_ms))
     }
 }

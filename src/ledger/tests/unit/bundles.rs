@@ -244,7 +244,7 @@ fn returned_cart_is_kept_like_a_sale_from_version_6_on() {
         // The cart is begun under the old rules, and a retry completes it.
         shop.run(&mut shop.begin(&order, &[]), 1);
         for ledger in shop.0.iter_mut().filter(|_| is_upgraded) {
-            ledger.rules_version.update(&mut ledger.context, |it| *it = SchemaVersion::SIXTH);
+            ledger.rules_version.update(&mut ledger.context, |it| *it = SchemaVersion(6));
         }
         let cart = sell(&mut shop, &order);
         shop.send(give_back(cart));

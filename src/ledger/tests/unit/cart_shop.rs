@@ -171,7 +171,7 @@ pub(super) struct TestShop(pub(super) [Ledger; 2]);
 
 impl TestShop {
     pub(super) fn new(total: u64, definition: &Definition) -> TestShop {
-        let ledger = |shard| kit::ledger_of(ShardId(shard), &two_shards(), SchemaVersion::FIFTH);
+        let ledger = |shard| kit::ledger_of(ShardId(shard), &two_shards(), SchemaVersion(5));
         let mut shop = TestShop([0, 1].map(ledger));
         for number in [TICKET, PARKING, SHIRT] {
             shop.send(create(number, total, definition.clone()));

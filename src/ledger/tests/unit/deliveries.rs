@@ -32,7 +32,7 @@ fn plans_of(shop: &SpreadShop) -> Vec<(u64, u64)> {
 fn note_delivers_one_item_to_several_regions_once() {
     let mut shop = regional_shop();
     let first = note(&[protected("eu", 10, 0), open("default", 1), protected("us", 3, 4)]);
-    assert_eq!(first.since(), SchemaVersion::ELEVENTH);
+    assert_eq!(first.since(), SchemaVersion(11));
     let retry = note(&[protected("us", 3, 5), protected("eu", 10, 0), open("default", 1)]);
     for command in [first, retry] {
         shop.accept(command);
@@ -74,9 +74,9 @@ fn changes_of_one_item_are_refused_together() {
 #[test]
 fn repeated_delivery_covers_the_sales_of_the_backup_but_not_the_lost_ones() {
     for (version, is_reopened, floor) in [
-        (SchemaVersion::ELEVENTH, false, 13),
-        (SchemaVersion::ELEVENTH, true, 15),
-        (SchemaVersion::TENTH, false, 15),
+        (SchemaVersion(11), false, 13),
+        (SchemaVersion(11), true, 15),
+        (SchemaVersion(10), false, 15),
     ] {
         let mut shop = regional_shop();
         shop.sell(&Place { quantity: 3, ..shop.one("shoe", "eu", "ann", "known") });

@@ -45,7 +45,7 @@ fn invalid_field(answer: Answer) -> String {
 #[test]
 fn draw_is_added_before_the_sale_and_never_changes() {
     let mut shard = Shard::new(settings());
-    assert_eq!(with_draw("beacon", Some(9)).since(), SchemaVersion::FIFTH);
+    assert_eq!(with_draw("beacon", Some(9)).since(), SchemaVersion(5));
     for opens_at in [None, Some(5)] {
         assert_eq!(invalid_field(shard.one(5, with_draw("beacon", opens_at))), "sale.opens_at");
     }

@@ -7,7 +7,6 @@
 
 use super::links::links_of;
 use super::*;
-use crate::planted::{Fault, ON_THIS_THREAD};
 use crate::shop::link::ItemLinks;
 use crate::shop::link::round::{Levelling, LinkCall, LinkRound};
 
@@ -204,16 +203,4 @@ fn linked_clusters_keep_their_stock_through_every_fault() {
     let runs = (1..=seeds).map(|seed| run(seed).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
     let (sent, debts) = runs.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
     assert!(sent > seeds * 10 && debts > seeds, "too little happened: {sent} sent, {debts} owed");
-}
-
-#[test]
-fn model_of_links_finds_each_planted_trap() {
-    for fault in
-        [Fault::LinkTrustsRequest, Fault::StockIdOutlivesItem, Fault::RestoreChangesStockId]
-    {
-        ON_THIS_THREAD.set(Some(fault));
-        let is_found = (1..=SEEDS).any(|seed| run(seed).is_err());
-        ON_THIS_THREAD.set(None);
-        assert!(is_found, "{fault} was not found");
-    }
 }

@@ -51,9 +51,9 @@ fn version_9_takes_no_local_line_in_another_bucket_than_0() {
     let whole = shop.order(&[&shoes_in(&shop, "eu", "k", 1)]).whole();
     let mut old = Ledger::founded(shop.home(), kit::settings(2), HomeRule::Tenant);
     for (_, now, command) in shop.log.iter().filter(|(shard, ..)| *shard == shop.home()) {
-        kit::apply_in(SchemaVersion::NINTH, &mut old, *now, vec![command.clone()]);
+        kit::apply_in(SchemaVersion(9), &mut old, *now, vec![command.clone()]);
     }
-    let answers = kit::apply_in(SchemaVersion::NINTH, &mut old, START, vec![whole]);
+    let answers = kit::apply_in(SchemaVersion(9), &mut old, START, vec![whole]);
     assert_eq!(answers, [Answer::Refused(Refusal::NotLocal)]);
 }
 

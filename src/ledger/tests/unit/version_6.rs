@@ -6,7 +6,7 @@ use super::*;
 use crate::shop::draw::DrawRules;
 
 const HOUR_MS: u64 = 3_600_000;
-const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::FIFTH, SchemaVersion::SIXTH];
+const VERSIONS: [SchemaVersion; 2] = [SchemaVersion(5), SchemaVersion(6)];
 
 fn void(key: &str) -> Command {
     let (buyer, key) = (Some("ann".into()), key.into());
@@ -57,7 +57,7 @@ fn entry_refuses_to_extend_a_cart_while_a_line_on_its_shard_is_paused() {
         };
         assert!(extends_after(PARKING, Mode::Paused, 600), "another shard's item is not known");
         assert!(extends_after(SHIRT, Mode::Paused, 600), "a retry comes before the pause");
-        assert_eq!(extends_after(SHIRT, Mode::Paused, 700), version == SchemaVersion::FIFTH);
+        assert_eq!(extends_after(SHIRT, Mode::Paused, 700), version == SchemaVersion(5));
         assert!(extends_after(SHIRT, Mode::Closed, 700));
     }
 }
@@ -68,7 +68,7 @@ fn last_change_follows_items_only_and_is_stored() {
     shard.apply(1, vec![define(1), Command::Advance]);
     shard.one(1, Command::Advance);
     assert_eq!(shard.ledger.last_change(), None);
-    switch_rules(&mut shard.ledger, SchemaVersion::SIXTH);
+    switch_rules(&mut shard.ledger, SchemaVersion(6));
     let members = SetRoster { if_revision: 0, before: None, roster: Roster::default() };
     let upgrade = Command::SetSchema(Box::new(SetSchema { to: SchemaVersion(2), members }));
     for (now, command, last) in [

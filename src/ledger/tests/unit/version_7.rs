@@ -7,7 +7,7 @@ use super::*;
 use crate::holds::record::encoding::RECORD_BYTES_MAX;
 use crate::shop::cart::{LINES_MAX, LineReceipt, reconcile_returns};
 
-const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::SIXTH, SchemaVersion::SEVENTH];
+const VERSIONS: [SchemaVersion; 2] = [SchemaVersion(6), SchemaVersion(7)];
 /// The last moment at which the sales of the first hour are remembered.
 const END_OF_SALES: u64 = 14_402_999;
 
@@ -44,7 +44,7 @@ fn log_of_version_6_keeps_its_answers() {
 
 #[test]
 fn exchange_that_has_lapsed_keeps_its_key_like_a_return() {
-    let (mut shop, cart) = sale(SchemaVersion::SEVENTH, 3, &[PARKING]);
+    let (mut shop, cart) = sale(SchemaVersion(7), 3, &[PARKING]);
     shop.send(exchange(TICKET, cart));
     shop.tick(0, AFTER_RETENTION);
     let again = shop.send(exchange(TICKET, cart));
@@ -142,13 +142,13 @@ fn each_new_field_raises_the_version_of_its_command() {
         }),
     ]);
     for command in commands {
-        assert_eq!(command.since(), SchemaVersion::SEVENTH, "{command:?}");
+        assert_eq!(command.since(), SchemaVersion(7), "{command:?}");
     }
 }
 
 #[test]
 fn each_late_change_keeps_its_sale_for_exactly_one_retention_of_receipts() {
-    let (mut shop, cart) = sale(SchemaVersion::SEVENTH, 3, &[PARKING]);
+    let (mut shop, cart) = sale(SchemaVersion(7), 3, &[PARKING]);
     let mut last = END_OF_SALES;
     for command in [ship(cart, 1), take_back(cart, None, PARCEL), take_back(cart, None, RESTOCK)] {
         shop.tick(0, last);
@@ -165,7 +165,7 @@ fn each_late_change_keeps_its_sale_for_exactly_one_retention_of_receipts() {
 #[test]
 fn full_record_keeps_every_parcels_receipt_and_its_share_of_a_page() {
     const MANY: u64 = QUANTITY_MAX / 64;
-    let (mut shop, cart) = sale(SchemaVersion::SEVENTH, QUANTITY_MAX, &[PARKING; LINES_MAX]);
+    let (mut shop, cart) = sale(SchemaVersion(7), QUANTITY_MAX, &[PARKING; LINES_MAX]);
     let mut send = |command| {
         let (answer, mut bytes) = (enter(&mut shop.0[0], END_OF_SALES, command), Vec::new());
         shop.0[0].hold(&cart, "t").expect("the cart").record.encode(&mut bytes);

@@ -4,7 +4,6 @@
 //! other body goes to the general parser. A test checks that both give the same placements.
 
 use holdfast_client::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{NameRef, PlaceOptions, PlaceRef};
 
 use crate::http::holds::NOTE_BYTES_MAX;
@@ -38,7 +37,7 @@ pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
     }
     parser.take(b'}')?;
     let is_all = parser.text[parser.at..].bytes().all(is_space);
-    let fits = packer.len() <= BATCH_OPERATIONS_MAX || planted(Fault::PlainBatchUnlimited);
+    let fits = packer.len() <= BATCH_OPERATIONS_MAX;
     (is_all && fits).then_some(packer)
 }
 
@@ -128,7 +127,7 @@ impl<'a> PlainParser<'a> {
         let Template { before, between, after, is_key_first } = template.as_ref()?;
         let id = |text: &'a str| {
             let (id, rest) = text.split_at(plain_length(text.as_bytes())?);
-            let is_id = api::check_id(id.as_bytes()).is_ok() || planted(Fault::TemplateUnchecked);
+            let is_id = api::check_id(id.as_bytes()).is_ok();
             is_id.then_some((id, rest))
         };
         let (first, rest) = id(self.text[self.at..].strip_prefix(before)?)?;

@@ -288,7 +288,6 @@ fn peer_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let reports = silent(status).map(|member| {
         let node = member.node;
         let http = &member.http_addr;
-        // Older command lines recognise this symptom by its words.
         let alert = warning(
             format!("node {node} ({http}) does not answer node {}", status.node),
             "every shard has one replica fewer until the node returns",
@@ -377,7 +376,6 @@ fn pause_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     reports.collect()
 }
 
-/// Older command lines recognise a missing leader or quorum by the words of these symptoms.
 fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> NodeAlert {
     let away: Vec<String> = silent(status).map(|member| member.node.to_string()).collect();
     let restore_quorum = if away.is_empty() {

@@ -17,7 +17,6 @@ use crate::http::response;
 use crate::http::route::Route;
 use crate::runtime;
 
-/// Older command lines recognise a loading node by this phrase, so it must not change.
 const LOADING: &str = "is loading its data";
 /// How long a request that no other node can answer waits for the data or the founding.
 const LOAD_WAIT_MAX: Duration = Duration::from_secs(5);

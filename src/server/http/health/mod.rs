@@ -17,7 +17,7 @@ pub(super) mod tokens;
 
 use std::fmt::Write;
 
-use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use holdfast_client::api::Severity;
 
 use super::admin::role_name;
@@ -54,9 +54,6 @@ pub(crate) fn node_label(status: &NodeStatus) -> String {
         (None, None) => "This node".to_owned(),
     }
 }
-
-/// The header by which `/readyz` reveals a build with planted faults.
-const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fault");
 
 /// The check that `/readyz?exclude=` can leave out.
 const DISK_SPACE: &str = "disk-space";
@@ -117,11 +114,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     for reason in &reasons {
         let _ = writeln!(text, "- {reason}");
     }
-    let confession = holdfast_ledger::planted::confession();
     if verbose {
-        if let Some(confession) = &confession {
-            let _ = writeln!(text, "{confession}");
-        }
         text.push('\n');
         write_shard_table(&status, &mut text);
         write_disk_and_clock(&status, &mut text);
@@ -138,12 +131,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
             let _ = writeln!(text, "{mark} {what}\n    why  {why}\n    do   {act}");
         }
     }
-    let mut response = response::text(code, text);
-    if confession.is_some() {
-        let fault = holdfast_ledger::planted::carried().map_or("none", |fault| fault.name());
-        response.headers_mut().insert(HEADER_PLANTED, HeaderValue::from_static(fault));
-    }
-    Ok(response)
+    Ok(response::text(code, text))
 }
 
 pub(crate) fn readyz_doc() -> RouteDoc {

@@ -94,8 +94,8 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
         }
         ReplaceObstacle::Waiting => "is waiting and has no units. Release it, and wait again",
         ReplaceObstacle::InCart => {
-            "is a cart, a bundle or a line. Release or return it, and place a new one. From schema \
-             version 7 on, `returns` takes a sold cart or line that is no bundle and no part. To \
+            "is a cart, a bundle or a line. Release or return it, and place a new one. \
+             `returns` takes a sold cart or line that is no bundle and no part. To \
              change a line of an order, edit or change the order"
         }
         ReplaceObstacle::OtherItem => {

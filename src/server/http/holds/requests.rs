@@ -214,7 +214,7 @@ pub(crate) struct ShipRequest {
 }
 
 /// Changes a paid order (`POST /v1/holds/{id}/change`). Needs an element in one of its lists,
-/// `--shop` and schema version 8.
+/// and homes by tenant.
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = ChangeOrder)]

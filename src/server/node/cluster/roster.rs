@@ -147,12 +147,7 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
         if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
             crate::info!(%schema, "the cluster's schema version");
-            let stored = files::read_schema(controller.disk(), controller.dir());
-            if stored.unwrap_or_default() < schema
-                && let Err(error) = controller.store(files::SCHEMA, schema).await
-            {
-                crate::error!(%error, active = %schema, "the schema version could not be stored");
-            }
+            controller.record_schema(schema).await;
         }
         if let Some(beyond) = beyond {
             let why = limits::supported_schemas(&controller.config).beyond(beyond);

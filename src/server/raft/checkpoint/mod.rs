@@ -12,7 +12,6 @@ use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use holdfast_ledger::format::codec;
-use holdfast_ledger::planted::{Fault, planted};
 use openraft::type_config::alias::SnapshotMetaOf;
 
 use self::snapshot::{
@@ -156,7 +155,7 @@ async fn try_checkpoint(
     }
     writer.write(gathered).await?;
     // A start from this checkpoint will not produce the earlier events again.
-    if let Some(events) = replica.events.get().filter(|_| !planted(Fault::EventsNotSynced)) {
+    if let Some(events) = replica.events.get() {
         events.sync().await;
     }
     // Nor will it make the earlier volumes again, and those cannot be done without.

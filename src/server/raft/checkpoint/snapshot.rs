@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_ledger::format::codec;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{Ledger, PageKey, Settings, ShardId};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 
@@ -104,7 +103,7 @@ impl IncomingSnapshot {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let made = ledger.digest();
         let sent = self.header.state.digest;
-        if made != sent && !planted(Fault::DigestUnchecked) {
+        if made != sent {
             let message = format!("received pages have digest {made:032x}, not {sent:032x}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }

@@ -15,7 +15,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
@@ -280,13 +279,6 @@ impl Group {
     ///
     /// A message if this node does not lead or no quorum responds by `deadline`.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<(), String> {
-        if planted(Fault::LeaseRead)
-            && let Some(acked) = self.leadership().and_then(|leadership| leadership.acked)
-            && runtime::now()
-                < acked + Duration::from_millis(self.raft.config().election_timeout_max)
-        {
-            return Ok(());
-        }
         // Boxed so that this large, rarely used future does not enlarge every request's future.
         let read_index = Box::pin(self.raft.ensure_linearizable(ReadPolicy::ReadIndex));
         match runtime::timeout_at(deadline, read_index).await {

@@ -6,7 +6,6 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use holdfast_ledger::format::codec;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
@@ -118,9 +117,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let saved = self.log.save_vote(bytes.into()).await;
         let took = runtime::now() - began;
         self.candidacy.voted(leader_of(vote.leader_id()), took);
-        if planted(Fault::FullDiskWedge) && took.as_secs() >= 10 {
-            std::future::pending::<()>().await;
-        }
         saved
     }
 

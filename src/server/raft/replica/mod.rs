@@ -24,7 +24,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_ledger::format::payload::Unpacked;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
     Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
     Turn, UnixMs,
@@ -165,9 +164,7 @@ impl Replica {
     /// Continues to record events after the ledger was replaced.
     fn resume_events(&self, state: &mut AppliedState) {
         let Some(events) = self.events.get() else { return };
-        if !planted(Fault::SwapEndsEvents) {
-            state.ledger.record_events();
-        }
+        state.ledger.record_events();
         events.continue_after(quiet_span(&state.ledger, state.applied));
     }
 

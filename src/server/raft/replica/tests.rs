@@ -98,7 +98,7 @@ fn replica_knows_the_schema_version_of_its_checkpoint_before_any_entry() {
     // The node's replica of shard 0 may lag.
     let other_shard = || {
         let mut ledger = Ledger::new(ShardId(1), settings());
-        let entry = EntryBuilder::new(usize::MAX, SchemaVersion::NINTH).finish(UnixMs(1));
+        let entry = EntryBuilder::new(usize::MAX, SchemaVersion(9)).finish(UnixMs(1));
         ledger.apply_entry(LogIndex(1), &entry.decode().expect("an entry"));
         ledger
     };

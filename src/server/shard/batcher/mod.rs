@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use holdfast_ledger::planted::{Fault, planted};
-use holdfast_ledger::{Answer, Demand, HoldState, LeaderId, PREFETCH_MAX, PauseReason, UnixMs};
+use holdfast_ledger::{Answer, HoldState, LeaderId, PREFETCH_MAX, PauseReason, UnixMs};
 use tokio::sync::mpsc;
 
 use self::linger::{ActiveWork, Linger};
@@ -19,7 +18,6 @@ use self::load::SustainedLoad;
 use self::queue_age::QueueClock;
 use super::call::{CallBatch, GateLane, QueuedStatement};
 use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
-use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
 use super::request::{Outcome, Reply, Statement};
@@ -149,9 +147,6 @@ impl Batcher {
             self.decided(ticket, result);
         }
         self.resolve_in_doubt();
-        if planted(Fault::KeyDropped) {
-            self.drop_unwanted();
-        }
         self.reject_if_paused();
         let now = runtime::now();
         let age_max = self.limits.queue_age_max;
@@ -412,19 +407,6 @@ impl Batcher {
             let Some(entry) = self.proposed.remove(at) else { return };
             for AdmittedCommand { queued, claim } in entry.commands {
                 self.answer_from_receipt(&queued);
-                if !planted(Fault::LostClaimsKept) {
-                    self.gate.settle(&claim);
-                }
-            }
-        }
-    }
-
-    /// A planted fault: releases the claims of proposed commands whose callers have timed out.
-    fn drop_unwanted(&mut self) {
-        for admitted in self.proposed.iter_mut().flat_map(|entry| &mut entry.commands) {
-            if !admitted.queued.is_wanted() {
-                let nothing = InFlightClaim::new(None, &Demand::default());
-                let claim = std::mem::replace(&mut admitted.claim, nothing);
                 self.gate.settle(&claim);
             }
         }

@@ -34,7 +34,6 @@ pub use worker::PageWorker;
 pub use writer::{CheckpointProgress, CheckpointWriter};
 
 use holdfast_ledger::Turn;
-use holdfast_ledger::planted::{Fault, planted};
 
 use super::log::LogPosition;
 use super::pages::{AtRest, NOT_CLOSED, PageError, PageStore, StoredPage};
@@ -313,7 +312,7 @@ impl Checkpoints {
         let state = self.shared.state.lock();
         let a = state.databases[0].header()?.state.position?;
         let b = state.databases[1].header()?.state.position?;
-        Some(if (a.index <= b.index) != planted(Fault::PurgeAhead) { a } else { b })
+        Some(if a.index <= b.index { a } else { b })
     }
 
     /// Returns the database for the next checkpoint, and whether it needs a full write. It does if

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, ShardId};
 use tokio::sync::oneshot;
 
@@ -274,16 +273,12 @@ impl ShardLog {
     }
 
     async fn submit_and_sync(&self, record: LogRecord) -> io::Result<()> {
-        let is_vote = matches!(record, LogRecord::Vote(_));
         let (sender, synced) = oneshot::channel();
         let done: SyncCallback = Box::new(move |outcome| {
             // The record takes effect even if the caller was dropped.
             let _ = sender.send(outcome);
         });
         self.submit(LogRequest { shard: self.shard, record, done, bytes: VOTE_BYTES_MAX }).await?;
-        if is_vote && planted(Fault::VoteNotSynced) {
-            return Ok(());
-        }
         let outcome = synced.await;
         outcome.unwrap_or_else(|_| Err(io::Error::other("the log's driver is gone")))
     }

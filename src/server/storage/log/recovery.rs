@@ -12,7 +12,6 @@ use bytes::Bytes;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::ShardId;
 use holdfast_ledger::format::codec;
-use holdfast_ledger::planted::{Fault, planted};
 
 use super::frame::{FrameKind, LogFrameHeader, uuid_tag};
 use super::index::ShardIndex;
@@ -135,7 +134,7 @@ pub(super) fn scan(
         leftovers: dead.chain(temporary).collect(),
         unusable: Vec::new(),
     };
-    let known_synced = if planted(Fault::TailLost) { 0 } else { mark.sequence };
+    let known_synced = mark.sequence;
     let mut scan = LogScanner { disk, dir, uuid, options, known_synced, log };
     let stop = scan.follow(run)?;
     if on_damage == OnDamage::Refuse {
@@ -311,9 +310,7 @@ impl LogScanner<'_> {
     }
 
     fn learn_synced(&mut self, header: &LogFrameHeader) {
-        if !planted(Fault::DamageIsTear) {
-            self.known_synced = self.known_synced.max(header.synced_upto);
-        }
+        self.known_synced = self.known_synced.max(header.synced_upto);
     }
 
     /// Collects the sync marks of all valid frame headers from offset `from` onwards.

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::format::codec;
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, ShardId};
 
 use super::frame::{FrameKind, LogFrameHeader, frame_bytes, push_frame, uuid_tag};
@@ -278,13 +277,7 @@ impl Log {
             }
             for number in std::mem::take(&mut log.unsynced) {
                 let segment = log.segments.get(&number).expect("an unsynced segment is in use");
-                if planted(Fault::NoSync) {
-                    continue;
-                }
-                match segment.file.sync_data() {
-                    Err(_) if planted(Fault::SyncRetried) => segment.file.sync_data()?,
-                    synced => synced?,
-                }
+                segment.file.sync_data()?;
             }
             let mark = SyncedMark { sequence: log.sequence, segment: log.active };
             log.synced_file.write(mark)?;
@@ -438,12 +431,7 @@ impl Log {
             self.unsynced.push(self.active);
         }
         let segment = self.segments.get(&self.active).expect("the active segment is in use");
-        match segment.file.write_at(self.append_at, &self.pending) {
-            Err(error)
-                if planted(Fault::SpaceSwallowed) && error.kind() == io::ErrorKind::StorageFull => {
-            }
-            written => written?,
-        }
+        segment.file.write_at(self.append_at, &self.pending)?;
         self.append_at += self.pending.len() as u64;
         self.pending.clear();
         Ok(())

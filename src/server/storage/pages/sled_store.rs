@@ -26,7 +26,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{PageKey, Turn};
 
 use super::removal::remove_database;
@@ -413,11 +412,9 @@ impl PageWriter for SledWriter {
         })?;
         self.open.close()?;
         let database = self.store.database(self.turn);
-        if !planted(Fault::CheckpointNotSynced) {
-            let mut files = open_all(&database)?;
-            files.push(self.file);
-            sync_together(&files)?;
-        }
+        let mut files = open_all(&database)?;
+        files.push(self.file);
+        sync_together(&files)?;
         Seal::take(&database, header)?.write(&self.store.seal(self.turn))
     }
 }

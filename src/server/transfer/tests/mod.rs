@@ -12,6 +12,7 @@
 mod delivery;
 mod donor;
 mod dry_bucket;
+mod kept_verdicts;
 mod rounds;
 mod sold_out;
 mod spreading;
@@ -21,8 +22,9 @@ use std::sync::Arc;
 
 use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Change, Command, CopyAnswered, DefineSpread, Duty,
-    DutyCursor, HoldId, ItemView, Level, LowerBegin, NodeId, PauseReason, Place, RegionPlan,
-    Release, SchemaVersion, SendStock, Settings, SettleStock, ShardId, UnixMs,
+    DutyCursor, HoldId, Homes, ItemName, ItemView, Level, LowerBegin, NodeId, OrderBook,
+    PauseReason, Place, RegionPlan, Release, SchemaVersion, SendStock, Settings, SettleStock,
+    ShardId, UnixMs,
 };
 
 use super::evidence::Evidence;
@@ -31,7 +33,7 @@ use super::waiters::{Wait, WaitStart};
 use super::{SalesRatePolicy, StockExchange, StockPolicy, TransferLimits};
 use crate::kit;
 use crate::raft::fixtures::{
-    CLUSTER, PATIENCE, Site, define, item, member, network, options, run, settings, until,
+    CLUSTER, PATIENCE, Site, define, member, network, options, run, settings, until,
 };
 use crate::raft::{PeerDirectory, StartOptions, start_group};
 use crate::routing::{Pull, SpreadLayout, TransferRequest};
@@ -217,7 +219,8 @@ impl Node {
     }
 
     async fn release(&self, hold: HoldId) {
-        let release = Release { hold, tenant: "t".into(), key: "release".into(), reason: None };
+        let tenant = self.layout.view().name.tenant.clone();
+        let release = Release { hold, tenant, key: "release".into(), reason: None };
         self.apply(self.shard_of(hold.bucket), Command::Release(release)).await;
     }
 
@@ -285,12 +288,18 @@ async fn open_shards() -> (Vec<ShardHandle>, NodeLog) {
     (shards, opened.log)
 }
 
+/// Returns a name that begins with `prefix`, and whose home is `shard`.
+fn name_on(homes: Homes, shard: ShardId, tenant: &str, prefix: &str) -> ItemName {
+    let numbered = |number| ItemName { tenant: tenant.into(), item: format!("{prefix}{number}") };
+    (1..100).map(numbered).find(|name| homes.of(name.borrowed()) == shard).expect("such a name")
+}
+
 async fn create_item(exchange: &StockExchange, plan: &Plan) -> ItemView {
     let homes = exchange.router.homes;
-    let name = (1..100).map(item).find(|name| homes.of(name.borrowed()) == HOME);
-    let Command::Define(mut define) = define(name.expect("a name of the home shard"), TOTAL) else {
-        panic!("no definition")
-    };
+    let mut tenants = (1..100).map(|number| format!("t{number}"));
+    let tenant = tenants.find(|tenant| homes.of(OrderBook::of(tenant)) == HOME);
+    let name = name_on(homes, HOME, &tenant.expect("a book of the home shard"), "spread");
+    let Command::Define(mut define) = define(name, TOTAL) else { panic!("no definition") };
     define.regions = BTreeMap::from([
         ("eu".to_owned(), RegionPlan { quota: 60, floor: plan.eu_floor, buckets: 2 }),
         ("us".to_owned(), RegionPlan { quota: 40, floor: plan.us_floor, buckets: 1 }),

@@ -10,7 +10,7 @@ use holdfast_ledger::{Found, Levels, Query};
 
 use super::*;
 use crate::peer::{Conversation, ReplyTo};
-use crate::raft::fixtures::{Three, apply_on, eventually, uuid};
+use crate::raft::fixtures::{Three, apply_on, eventually, item, uuid};
 use crate::routing::{BucketResponse, MemberSpec, Router, StockFinding, uuid_hex};
 
 /// A leader whose buckets are empty whenever they are read.

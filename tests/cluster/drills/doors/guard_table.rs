@@ -66,7 +66,7 @@ fn long(bytes: usize) -> Value {
 
 pub(super) fn values() -> Vec<Guard> {
     let ttl = |name, forbidden: u64| {
-        let why = "older.md: a line has no `ttl_ms`";
+        let why = "carts.md: a line has no `ttl_ms`";
         field(name, "ttl_ms", json!(3_600_000), json!(forbidden)).except(
             &[Way::Line],
             Allowed(invalid("ttl_ms")),

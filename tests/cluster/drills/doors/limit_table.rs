@@ -83,7 +83,7 @@ pub(super) fn of_tenants() -> Vec<Limit> {
         limit("holds", because(429, "too-many-requests", "holds"), |size| {
             vec![Step::HoldsLeft(size)]
         })
-        .except(CARTS, Cost(2), "older.md: the cart and each line are one hold")
+        .except(CARTS, Cost(2), "carts.md: the cart and each line are one hold")
         .except(REACQUIRES, Cost(0), "a reacquire makes no new hold"),
     ]
 }

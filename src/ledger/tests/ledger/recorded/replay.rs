@@ -115,6 +115,16 @@ fn item_queries(name: &ItemName) -> Vec<Query> {
     others.into_iter().chain(lists).collect()
 }
 
+/// The release also took the key of an envelope for a key's owner, whatever it carried.
+fn is_keyed(command: &Command) -> bool {
+    const TO_OWNER: u16 = 3;
+    let names_key = matches!(command, Command::OpenBucket(carrier)
+        if carrier.region_name == "\0envelope"
+            && carrier.place.1 == TO_OWNER
+            && carrier.definition.metadata.contains_key("key"));
+    names_key || holdfast_ledger::Command::from(command.clone()).is_keyed()
+}
+
 impl Outcome {
     pub(super) fn checksums(&self) -> Checksums {
         let prechecks = self.commands.iter().zip(&self.prechecks).map(|(command, precheck)| {
@@ -122,8 +132,7 @@ impl Outcome {
                 Err(answer) => (Some(answer), Demand::default()),
                 Ok(demand) => (None, *demand),
             };
-            let is_keyed = holdfast_ledger::Command::from(command.clone()).is_keyed();
-            (command.since(), is_keyed, answer, bucket, quantity, free, buyer)
+            (command.since(), is_keyed(command), answer, bucket, quantity, free, buyer)
         });
         Checksums {
             prechecks: checksum(&prechecks.collect::<Vec<_>>()),

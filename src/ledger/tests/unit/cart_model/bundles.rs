@@ -12,22 +12,19 @@ const ONCE: Parts = &[(PARKING, 1)];
 const TWICE: Parts = &[(PARKING, 2)];
 
 pub(super) fn scenes() -> Vec<CartScene> {
-    use Fault::*;
     use Happening::{Delete, Include, OnItem, Operation, Whole};
-    let changing = |items: &[usize], new: Parts, more: &[Happening], exposes: &[Fault]| CartScene {
+    let changing = |items: &[usize], new: Parts, more: &[Happening]| CartScene {
         includes: ONCE,
         orders: [ONCE, new].map(|parts| expanded(order("ann", items), parts)).into(),
         attempts: vec![0, 1],
         events: [&[Include(new)], more].concat(),
-        exposes: exposes.to_vec(),
         ..CartScene::default()
     };
-    let selling = |items: &[usize], events: &[Happening], exposes: &[Fault]| CartScene {
+    let selling = |items: &[usize], events: &[Happening]| CartScene {
         includes: TWICE,
         orders: vec![expanded(two_tickets(order("ann", items)), TWICE)],
         is_gathered: true,
         events: [&[Operation(0, CONFIRM)], events].concat(),
-        exposes: exposes.to_vec(),
         ..CartScene::default()
     };
     let one_back = OnItem(TICKET, |hold| take_back(hold, Some(1), RESTOCK));
@@ -42,18 +39,14 @@ pub(super) fn scenes() -> Vec<CartScene> {
     let late_part = OnItem(PARKING, |hold| ship(hold, 2));
     let ends = [Clock(0, AFTER_SALES), Clock(1, AFTER_SALES), Delete(TICKET), Delete(PARKING)];
     vec![
-        changing(&[TICKET], TWICE, &[Rival(TICKET)], &[StaleExpansion, ResumesOtherParts]),
-        changing(&[TICKET], &[(SHIRT, 1)], &[Delete(PARKING)], &[]),
-        changing(&[SHIRT, TICKET], TWICE, &[], &[StaleExpansion]),
-        selling(
-            &[TICKET],
-            &[one_back, one_damaged, part_ships],
-            &[PartReturnsTwice, LateReturnReceipt],
-        ),
-        selling(&[TICKET], &[&[Operation(0, give_back)], &ends[..]].concat(), &[]),
-        selling(&[SHIRT, TICKET], &[Whole, one_ships, one_back], &[]),
-        selling(&[TICKET], &[one_ships, late_part, parcel, one_back], &[]),
-        selling(&[TICKET], &[all_ship, parcel, damaged_parcel], &[]),
+        changing(&[TICKET], TWICE, &[Rival(TICKET)]),
+        changing(&[TICKET], &[(SHIRT, 1)], &[Delete(PARKING)]),
+        changing(&[SHIRT, TICKET], TWICE, &[]),
+        selling(&[TICKET], &[one_back, one_damaged, part_ships]),
+        selling(&[TICKET], &[&[Operation(0, give_back)], &ends[..]].concat()),
+        selling(&[SHIRT, TICKET], &[Whole, one_ships, one_back]),
+        selling(&[TICKET], &[one_ships, late_part, parcel, one_back]),
+        selling(&[TICKET], &[all_ship, parcel, damaged_parcel]),
     ]
 }
 

@@ -18,7 +18,6 @@ use self::bundles::BundleImage;
 use super::cart_shop::*;
 use super::*;
 use crate::HoldState::{Held, Returned, Sold};
-use crate::planted::{Fault, ON_THIS_THREAD};
 use crate::shop::cart::{
     CartDriver, CartOrder, CartOutcome, CartStep, LineReceipt, ReturnDelivery,
 };
@@ -64,30 +63,26 @@ struct CartScene {
     orders: Vec<CartOrder>,
     /// Whether the first order is held at the start.
     is_gathered: bool,
-    /// The planted faults that this scene must expose.
-    exposes: Vec<Fault>,
 }
 
 fn scenes() -> Vec<CartScene> {
-    use Fault::*;
     use Happening::{Delete, Operation, Void};
-    let scene = |attempts: usize, events: &[Happening], exposes: &[Fault]| CartScene {
+    let scene = |attempts: usize, events: &[Happening]| CartScene {
         attempts: vec![0; attempts],
         events: events.to_vec(),
-        exposes: exposes.to_vec(),
         ..CartScene::default()
     };
     let (sale, expiry) = (Operation(0, CONFIRM), Clock(0, START + 500));
-    let opening = scene(1, &[Clock(0, 2_000), Clock(1, 2_000)], &[EarlyLineRefused]);
+    let opening = scene(1, &[Clock(0, 2_000), Clock(1, 2_000)]);
     vec![
-        scene(2, &[Rival(PARKING), Clock(1, START + 500)], &[GatheredTwice, OwnLineRefuses]),
-        scene(2, &[Void(0), sale], &[LateLineHeld, ConfirmsGathering]),
-        scene(1, &[sale, Operation(0, give_back), Operation(0, RELEASE)], &[ReturnReleasesLines]),
-        scene(1, &[sale, expiry, Clock(1, 9_000)], &[LineExpires, CartReacquired]),
-        scene(1, &[Clock(0, START + 450), Operation(0, EXTEND), expiry], &[ClockEndsLines]),
-        scene(1, &[sale, Retention], &[ForgetsHeldLine, ForgetsOwingCart]),
-        scene(1, &[expiry, Delete(TICKET)], &[DeletesOwingCart]),
-        scene(1, &[sale, Delete(PARKING), Create(PARKING)], &[LineOfSuccessor]),
+        scene(2, &[Rival(PARKING), Clock(1, START + 500)]),
+        scene(2, &[Void(0), sale]),
+        scene(1, &[sale, Operation(0, give_back), Operation(0, RELEASE)]),
+        scene(1, &[sale, expiry, Clock(1, 9_000)]),
+        scene(1, &[Clock(0, START + 450), Operation(0, EXTEND), expiry]),
+        scene(1, &[sale, Retention]),
+        scene(1, &[expiry, Delete(TICKET)]),
+        scene(1, &[sale, Delete(PARKING), Create(PARKING)]),
         CartScene { opens_at: Some(UnixMs(2_000)), ..opening },
     ]
 }
@@ -216,10 +211,7 @@ impl<'a> CartModel<'a> {
         if number < self.images.len() {
             return number;
         }
-        // A planted fault must be found by a law, not by its side effect on a timer.
-        if ON_THIS_THREAD.get().is_none() {
-            restarted(&mut ledger);
-        }
+        restarted(&mut ledger);
         assert_eq!(ledger.figures().invariant_broken, 0);
         let see = |hold: HoldView| {
             let (line_count, facts) = (hold.lines().len(), hold.facts?);
@@ -463,7 +455,7 @@ fn search(scene: &CartScene) -> Result<usize, String> {
 fn one_cart_keeps_the_laws_in_every_interleaving() {
     for scene in scenes() {
         let states = search(&scene).unwrap_or_else(|broken| panic!("{broken}\nin {scene:?}"));
-        println!("{states} states: {:?}", scene.exposes);
+        println!("{states} states: {:?}", scene.events);
     }
 }
 
@@ -472,18 +464,6 @@ fn bundles_keep_the_laws_in_every_interleaving() {
     for scene in bundles::scenes() {
         let states = search(&scene).unwrap_or_else(|broken| panic!("{broken}\nin {scene:?}"));
         println!("{states} states: {:?}", scene.events);
-    }
-}
-
-#[test]
-fn model_finds_every_planted_fault_of_carts() {
-    for scene in scenes().into_iter().chain(bundles::scenes()) {
-        for fault in &scene.exposes {
-            ON_THIS_THREAD.set(Some(*fault));
-            let found = search(&scene);
-            ON_THIS_THREAD.set(None);
-            println!("{fault}: {}", found.expect_err(fault.name()));
-        }
     }
 }
 

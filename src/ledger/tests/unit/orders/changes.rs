@@ -119,7 +119,7 @@ fn full_order_advises_a_second_one_and_still_ships_and_comes_back() {
 
 #[test]
 fn from_takes_the_credit_of_a_short_item_last_and_an_edit_changes_its_buyer_since_version_8() {
-    for (version, is_new) in [(SchemaVersion::SEVENTH, false), (SchemaVersion::EIGHTH, true)] {
+    for (version, is_new) in [(SchemaVersion(7), false), (SchemaVersion(8), true)] {
         let rules = Definition { limit_per_buyer: Some(1), ..unlimited() };
         let mut shop = OrderShop::of_version(version, 2, &rules);
         let order = shop.place("guest", "a|b");

@@ -22,7 +22,7 @@ fn withheld(shop: &OrderShop, command: &Command) -> Option<Answer> {
 fn old_order_gets_no_verdict_until_its_book_and_items_are_resumed() {
     let book = OrderBook::of("t").item;
     for (age_ms, paused) in [(0, book), (0, "b"), (600, book), (600, "b")] {
-        let mut shop = shop_of(SchemaVersion::SEVENTH);
+        let mut shop = shop_of(SchemaVersion(7));
         let request = shop.order("ann", "a b");
         let (order, sold) = (shop.grant(request.whole()), shop.sell("bob", "a b"));
         shop.wait(age_ms, 99);
@@ -54,7 +54,7 @@ fn old_order_gets_no_verdict_until_its_book_and_items_are_resumed() {
 
 #[test]
 fn later_pause_withholds_no_verdict_until_the_next_restore() {
-    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let mut shop = shop_of(SchemaVersion(8));
     shop.define("set", Some(1), bundle_of(&[("a", 1)]));
     let order = shop.place("ann", "set");
     for item in ["a", "set"].repeat(2) {
@@ -70,7 +70,7 @@ fn later_pause_withholds_no_verdict_until_the_next_restore() {
 
 #[test]
 fn operators_pause_of_an_item_from_between_two_restores_delays_no_order() {
-    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let mut shop = shop_of(SchemaVersion(8));
     restore(&mut shop);
     shop.define("new", Some(1), unlimited());
     shop.set_mode("new", Mode::Paused);
@@ -82,7 +82,7 @@ fn operators_pause_of_an_item_from_between_two_restores_delays_no_order() {
 /// The resume of one item had reopened all orders.
 #[test]
 fn unknown_key_waits_for_the_items_that_it_names_and_for_all_if_one_is_lost() {
-    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let mut shop = shop_of(SchemaVersion(8));
     let (request, changed) = (shop.order("bob", "a|b"), shop.sell("cy", "b"));
     let order = shop.grant(request.whole());
     shop.grant(pay(&order));
@@ -112,7 +112,7 @@ fn unknown_key_waits_for_the_items_that_it_names_and_for_all_if_one_is_lost() {
 /// The callback of a surcharge was refused, and so refunded, while its goods stayed sold.
 #[test]
 fn repeat_of_a_lost_change_is_never_refused() {
-    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let mut shop = shop_of(SchemaVersion(8));
     let (order, items) = (shop.sell("ann", "a"), [OrderBook::of("t").item, "a", "b", "c"]);
     items.into_iter().for_each(|item| shop.set_mode(item, Mode::Paused));
     restore(&mut shop);
@@ -137,7 +137,7 @@ fn repeat_of_a_lost_change_is_never_refused() {
 
 #[test]
 fn paused_book_answers_an_order_with_its_separate_sale() {
-    let mut shop = shop_of(SchemaVersion::SEVENTH);
+    let mut shop = shop_of(SchemaVersion(7));
     restore(&mut shop);
     shop.set_mode(OrderBook::of("t").item, Mode::Paused);
     shop.set_mode("a", Mode::Paused);
@@ -152,7 +152,7 @@ fn paused_book_answers_an_order_with_its_separate_sale() {
 /// Both versions of a basket were lost, and the payment for the second was refunded.
 #[test]
 fn absent_predecessor_is_ignored_only_if_the_restored_data_never_gave_it_out() {
-    let [mut lost, mut shop] = [(); 2].map(|()| shop_of(SchemaVersion::EIGHTH));
+    let [mut lost, mut shop] = [(); 2].map(|()| shop_of(SchemaVersion(8)));
     let known = [&mut lost, &mut shop].map(|it| it.grant(it.single("ann", "a", false)).id)[0];
     let (order, hold) = (lost.place("ann", "a"), lost.grant(lost.single("ann", "a", false)));
     shop.wait(AFTER_RETENTION, 99);
@@ -175,7 +175,7 @@ fn absent_predecessor_is_ignored_only_if_the_restored_data_never_gave_it_out() {
 
 #[test]
 fn old_id_of_an_order_that_was_renewed_after_the_restore_is_not_ignored() {
-    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let mut shop = shop_of(SchemaVersion(8));
     let mut request = shop.order("ann", "a");
     let old = shop.grant(request.whole());
     restore(&mut shop);
@@ -187,7 +187,7 @@ fn old_id_of_an_order_that_was_renewed_after_the_restore_is_not_ignored() {
 
 #[test]
 fn final_refusal_survives_a_reload_and_names_its_item_in_any_sequence() {
-    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let mut shop = shop_of(SchemaVersion(8));
     let mut van = shop.adjustment(&[("b", 10), ("a", -10)]);
     let (line, why) =
         shop.refused_line(Command::FinalAdjust(FinalAdjust::Many(van.clone()).into()));
@@ -202,7 +202,7 @@ fn final_refusal_survives_a_reload_and_names_its_item_in_any_sequence() {
 #[test]
 fn lost_hold_is_ignored_whenever_other_slots_are_emptied() {
     for is_emptied_first in [false, true] {
-        let [mut lost, mut shop] = [(); 2].map(|()| shop_of(SchemaVersion::EIGHTH));
+        let [mut lost, mut shop] = [(); 2].map(|()| shop_of(SchemaVersion(8)));
         let slot_of = |buyer: &str| shop.ledger.hashes(Some(buyer), "").slot;
         let other = ["bob", "cy", "di", "ed"].into_iter().find(|it| slot_of(it) != slot_of("ann"));
         for it in [&mut lost, &mut shop] {

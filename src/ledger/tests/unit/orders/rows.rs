@@ -58,13 +58,13 @@ fn order_of_a_seat_a_pre_order_and_a_shirt_stays_whole_and_delays_no_neighbour()
 
 #[test]
 fn shirt_of_a_pre_order_is_not_sold_again_after_a_count_even_if_version_7_sold_it() {
-    let mut shop = OrderShop::of_version(SchemaVersion::SEVENTH, 9, &unlimited());
+    let mut shop = OrderShop::of_version(SchemaVersion(7), 9, &unlimited());
     let mut rules = unlimited();
     rules.settings.sold_retention_ms = Some(400 * DAY);
     shop.define("a", None, rules);
     let order = shop.sell("ann", "a b");
     shop.wait(AFTER_RETENTION, 99);
-    shop.version = SchemaVersion::EIGHTH;
+    shop.version = SchemaVersion(8);
     shop.reach_day(100);
     assert!(matches!(shop.send(count(&shop, "b", 9)), Answer::Item { .. }));
     shop.reach_day(401);

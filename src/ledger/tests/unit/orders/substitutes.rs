@@ -54,7 +54,7 @@ impl HalfRecorded {
 
 #[test]
 fn calls_wait_for_a_held_substitute_and_then_find_its_sale() {
-    let mut half = HalfRecorded::new(SchemaVersion::EIGHTH);
+    let mut half = HalfRecorded::new(SchemaVersion(8));
     for call in half.calls() {
         assert_eq!(half.shop.refusal(call.clone()), Refusal::LinesEnding, "{call:?}");
     }
@@ -79,7 +79,7 @@ fn calls_wait_for_a_held_substitute_and_then_find_its_sale() {
 fn calls_go_on_once_an_unconfirmed_substitute_has_expired() {
     let states = [Released, Released, Expired, Expired, Held, Sold, Held];
     for (number, state) in states.into_iter().enumerate() {
-        let mut half = HalfRecorded::new(SchemaVersion::EIGHTH);
+        let mut half = HalfRecorded::new(SchemaVersion(8));
         half.shop.wait(600, 99);
         let call = half.calls()[number].clone();
         assert_eq!(half.shop.grant(call).state, state, "call {number}");
@@ -89,7 +89,7 @@ fn calls_go_on_once_an_unconfirmed_substitute_has_expired() {
 
 #[test]
 fn recorded_refund_ends_a_held_substitute_too() {
-    let mut half = HalfRecorded::new(SchemaVersion::EIGHTH);
+    let mut half = HalfRecorded::new(SchemaVersion(8));
     let refund = Command::RecordRefund(RecordRefund { scope: half.scope() });
     assert_eq!(half.shop.grant(refund).state, Released);
     for answer in [half.confirm(), half.shop.send(half.sale.clone())] {
@@ -100,7 +100,7 @@ fn recorded_refund_ends_a_held_substitute_too() {
 
 #[test]
 fn log_of_version_7_still_releases_beside_a_held_substitute() {
-    let mut half = HalfRecorded::new(SchemaVersion::SEVENTH);
+    let mut half = HalfRecorded::new(SchemaVersion(7));
     assert_eq!(half.shop.grant(cancel(&half.old)).state, Released);
 }
 

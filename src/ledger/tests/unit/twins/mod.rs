@@ -122,7 +122,7 @@ impl Twins {
         self.agree("timers", |it| (it.next_due(), it.next_turn()));
         entry.batch.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
         let mut all = self.past.iter().chain(&entry.batch.commands);
-        if all.all(|command| command.since() <= SchemaVersion::FIFTH) {
+        if all.all(|command| command.since() <= SchemaVersion(5)) {
             entry.batch.commands.iter().zip(&running.0).for_each(assert_old_forms);
         }
         self.past.extend(entry.batch.commands);

@@ -32,7 +32,7 @@ impl LocalShop {
     }
 
     fn plain(total: u64) -> LocalShop {
-        LocalShop::new(total, &unlimited(), SchemaVersion::SEVENTH)
+        LocalShop::new(total, &unlimited(), SchemaVersion(7))
     }
 
     fn ledger(&mut self) -> &mut Ledger {
@@ -83,9 +83,7 @@ fn refused_line(outcome: Option<CartOutcome>) -> (usize, Refusal) {
 
 #[test]
 fn lines_follow_in_the_same_entry_only_under_version_7() {
-    for (version, line, owing) in
-        [(SchemaVersion::SIXTH, Held, 1), (SchemaVersion::SEVENTH, Sold, 0)]
-    {
+    for (version, line, owing) in [(SchemaVersion(6), Held, 1), (SchemaVersion(7), Sold, 0)] {
         let mut local = LocalShop::new(9, &unlimited(), version);
         local.shop.attempt(&order("ann", &[TICKET, SHIRT]), &[]);
         local.send(confirm(local.shop.holds()[0].id, "c", None, false));
@@ -139,7 +137,7 @@ fn whole_retry_of_a_gathering_cart_is_left_to_the_steps() {
 fn line_of_a_repeated_item_gets_the_refusal_of_the_steps() {
     for (total, second) in [(2, 1), (2, 3), (3, 2), (9, 3), (9, 5)] {
         let rules = if total == 9 { definition() } else { unlimited() };
-        let mut local = LocalShop::new(total, &rules, SchemaVersion::SEVENTH);
+        let mut local = LocalShop::new(total, &rules, SchemaVersion(7));
         let mut order = order("ann", &[TICKET, SHIRT, SHIRT]);
         (order.lines[0].quantity, order.lines[1].quantity) = (2, second);
         let (whole, steps) = (refused_line(local.place(&order)), local.shop.attempt(&order, &[]));
@@ -162,7 +160,7 @@ fn lines_share_the_entrys_budget_of_sweeps() {
 
 #[test]
 fn offer_that_sweeps_a_cart_serves_the_list_of_its_line() {
-    let mut local = LocalShop::new(1, &listed(), SchemaVersion::SEVENTH);
+    let mut local = LocalShop::new(1, &listed(), SchemaVersion(7));
     local.delay_sweeps();
     local.apply(vec![
         order("ann", &[SHIRT, TICKET]).whole(),
@@ -191,10 +189,9 @@ fn entry_settles_4096_lines_and_never_half_a_cart() {
 
 #[test]
 fn mass_expiry_sweeps_no_cart_ahead_of_its_lines() {
-    for (version, sweeps, owing) in [
-        (SchemaVersion::SEVENTH, [32, 32, 32, 32, 12], 0),
-        (SchemaVersion::SIXTH, [140, 0, 0, 0, 0], 140),
-    ] {
+    for (version, sweeps, owing) in
+        [(SchemaVersion(7), [32, 32, 32, 32, 12], 0), (SchemaVersion(6), [140, 0, 0, 0, 0], 140)]
+    {
         let mut local = LocalShop::new(9_999, &unlimited(), version);
         local.ledger().context.settings.sweep_max = 512;
         let items = [&[TICKET][..], &[SHIRT; LINES_MAX]].concat();

@@ -27,7 +27,7 @@ fn collect_events(ledger: &mut Ledger, all: &mut HoldEvents) {
 }
 
 fn open_shop() -> LocalShop {
-    let mut local = LocalShop::new(9, &listed(), SchemaVersion::SEVENTH);
+    let mut local = LocalShop::new(9, &listed(), SchemaVersion(7));
     let mut record = SectionRecord { name: "A".into(), resale: true, ..Default::default() };
     let places = RowPlaces::Numbers { first: 1, last: 9, step: 1 };
     RowPlan { places, ..RowPlan::default() }.append_to(&mut record.rows);

@@ -29,7 +29,7 @@ const DAY_MS: u64 = 86_400_000;
 fn new_shop() -> Shop {
     let mut shop = Shop(vec![Ledger::founded(HOME, settings(1), HomeRule::Tenant)]);
     shop.pass(WallClock::system().now().0 + DAY_MS);
-    upgrade(&mut shop.0[0], SchemaVersion::EIGHTH);
+    upgrade(&mut shop.0[0], SchemaVersion(8));
     for name in [item(0), item(2)] {
         shop.send(0, Command::Define(Define { name, total: Some(99), ..Define::default() }));
     }

@@ -23,7 +23,7 @@ fn keep_sales_for_a_year(shop: &mut Shop) {
 #[test]
 fn forgotten_sale_is_listed_even_after_the_retention_has_grown() {
     for grows in [false, true] {
-        let (mut shop, paid) = (shop(9, SchemaVersion::SEVENTH), place(0, "ann", 3));
+        let (mut shop, paid) = (shop(9, SchemaVersion(7)), place(0, "ann", 3));
         let (hold, tenant, key) = (shop.hold(&paid), "t".to_owned(), "pay".to_owned());
         shop.pass(20 * HOUR_MS);
         shop.send(
@@ -48,8 +48,7 @@ fn forgotten_sale_is_listed_even_after_the_retention_has_grown() {
 
 #[test]
 fn line_that_its_sold_cart_has_outlived_is_known() {
-    let (mut shop, rows) =
-        (shop(9, SchemaVersion::SEVENTH), [place(0, "ann", 1), place(1, "ann", 2)]);
+    let (mut shop, rows) = (shop(9, SchemaVersion(7)), [place(0, "ann", 1), place(1, "ann", 2)]);
     keep_sales_for_a_year(&mut shop);
     shop.cart("ann", 3);
     shop.recover(&rows);

@@ -24,7 +24,7 @@ fn numbered(reference: &str) -> Place {
 /// Plays an order's life: the book, three steps, the confirm, the line's end, its shipment, and the
 /// return of the parcel. Returns each command with its shard.
 fn life() -> Vec<(u16, Command)> {
-    let ((book, other), mut shop) = (shards(), shop(9, SchemaVersion::SEVENTH));
+    let ((book, other), mut shop) = (shards(), shop(9, SchemaVersion(7)));
     let mut log = vec![(book, Command::SetOrderBook(SetOrderBook::open("t")))];
     shop.send(book, log[0].1.clone());
     let cart = Place { name: OrderBook::of("t").owned(), ..place(0, "ann", 1) };
@@ -66,7 +66,7 @@ fn life() -> Vec<(u16, Command)> {
 
 /// Returns shards that have seen this many commands of [`life`].
 fn cut(of_book: usize, of_line: usize) -> Shop {
-    let mut shop = shop(9, SchemaVersion::SEVENTH);
+    let mut shop = shop(9, SchemaVersion(7));
     for (at, (shard, command)) in life().into_iter().enumerate() {
         if at < if shard == shards().0 { of_book } else { of_line } {
             shop.send(shard, command);
@@ -101,7 +101,7 @@ fn order_that_only_lacks_lines_expires_and_can_still_be_recorded() {
     let (book, line) = (OrderBook::of("t").owned(), shards().1);
     for (of_book, of_line) in [(2, 0), (2, 3), (4, 0)] {
         let mut shop = cut(of_book, of_line);
-        shop.0.iter_mut().for_each(|ledger| upgrade(ledger, SchemaVersion::EIGHTH));
+        shop.0.iter_mut().for_each(|ledger| upgrade(ledger, SchemaVersion(8)));
         assert_eq!(shop.recover(&[]).doubts, []);
         assert_eq!(shop.holds(&book, HoldState::Expired).len(), 1, "{of_book} {of_line}");
         assert_eq!(shop.holds(&item(line), HoldState::Held), []);

@@ -38,7 +38,7 @@ fn reads_as_sold(shop: &Shop, place: Place) -> bool {
 
 #[test]
 fn resume_that_overtakes_a_paid_sale_refuses_it_but_not_its_replay() {
-    let mut shop = shop(5, SchemaVersion::SEVENTH);
+    let mut shop = shop(5, SchemaVersion(7));
     set_mode(&mut shop, 0, Mode::Paused);
     let [first, late] = ["ann", "bob"].map(|buyer| Command::Place(paid(place(0, buyer, 1))));
     shop.send(0, first.clone());
@@ -52,7 +52,7 @@ fn resume_that_overtakes_a_paid_sale_refuses_it_but_not_its_replay() {
 #[test]
 fn due_hold_counts_as_free_only_once() {
     // Each entry sweeps 512 holds, so the last ones are still due when the sales arrive.
-    let mut shop = shop(1_600, SchemaVersion::SEVENTH);
+    let mut shop = shop(1_600, SchemaVersion(7));
     for buyer in 1..1_600 {
         shop.hold(&Place { ttl_ms: Some(1_000), ..place(0, &buyer.to_string(), 1) });
     }
@@ -68,7 +68,7 @@ fn due_hold_counts_as_free_only_once() {
 
 #[test]
 fn paid_cart_that_is_interrupted_twice_is_still_recorded_once() {
-    let mut shop = shop(5, SchemaVersion::SEVENTH);
+    let mut shop = shop(5, SchemaVersion(7));
     (0..2).for_each(|number| set_mode(&mut shop, number, Mode::Paused));
     let order = CartOrder { cart: paid(place(0, "ann", 1)), lines: vec![paid(place(1, "ann", 2))] };
     for steps in [1, 1, 3] {
@@ -84,7 +84,7 @@ fn paid_cart_that_is_interrupted_twice_is_still_recorded_once() {
 
 #[test]
 fn expired_cart_leads_to_its_substitute_for_as_long_as_sales_are_kept() {
-    for version in [SchemaVersion::SIXTH, SchemaVersion::SEVENTH] {
+    for version in [SchemaVersion(6), SchemaVersion(7)] {
         let mut shop = shop(5, version);
         shop.cart("ann", 3);
         shop.pass(700_000);
@@ -105,7 +105,7 @@ fn expired_cart_leads_to_its_substitute_for_as_long_as_sales_are_kept() {
 
 #[test]
 fn deficit_is_recorded_in_data_of_any_version_and_spares_unpaid_holds() {
-    let mut shop = shop(3, SchemaVersion::SIXTH);
+    let mut shop = shop(3, SchemaVersion(6));
     shop.pass(DAY_MS / 24);
     shop.hold(&place(0, "x", 1));
     let gives_way = shop.hold(&place(2, "y", 2));

@@ -19,7 +19,7 @@ use crate::offline::recover::{PaidSale, RecoveryOptions};
 const CAMERA: u16 = 4;
 
 /// The last version in which local regions borrow like spread ones, and the newest.
-const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::TENTH, SchemaVersion::NEWEST];
+const VERSIONS: [SchemaVersion; 2] = [SchemaVersion(10), SchemaVersion::NEWEST];
 
 fn shop(total: u64, version: SchemaVersion) -> Shop {
     let mut shop = Shop::plain(total);

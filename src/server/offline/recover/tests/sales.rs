@@ -414,7 +414,7 @@ fn closed_copy_has_no_item_that_can_be_resumed() {
 #[test]
 fn old_data_is_upgraded_on_every_shard_and_says_so() {
     let mut shop = Shop::plain(1);
-    kit::switch_rules(&mut shop.0[1], SchemaVersion::SIXTH);
+    kit::switch_rules(&mut shop.0[1], SchemaVersion(6));
     let note = shop.recover(&[]).upgrade.expect("a note");
     assert!(note.contains("rises from 6 to 11"), "{note}");
     assert_eq!(shop.0[0].schema(), SchemaVersion::OLDEST_SERVED);

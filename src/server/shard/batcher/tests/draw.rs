@@ -6,8 +6,9 @@ use holdfast_ledger::DrawValue;
 use holdfast_ledger::shop::draw::DrawRules;
 
 use super::*;
-use crate::raft::fixtures::{Three, apply, entry, eventually, propose_after};
+use crate::raft::fixtures::{Three, apply, entry, eventually, limit_attempts, propose_after};
 use crate::runtime::suspend::tests::suspend_for_an_hour;
+use crate::service::fixtures::open_access;
 use crate::shard::fence::FenceCause;
 
 const OPENS_AT: UnixMs = UnixMs(10);
@@ -118,6 +119,15 @@ fn follower_that_keeps_up_refuses_only_a_buyer_whom_the_next_raise_cannot_admit(
         assert!(is_not_admitted(&refusal), "{refusal:?}");
         assert_eq!(outcome(&buyers.admitted), None);
         assert_eq!(outcome(&buyers.next), None);
+        let access = open_access();
+        follower.tenant_limits.attach(&access);
+        for per_minute in [Some(5), None] {
+            propose_after(leader, 1, &[limit_attempts("t", per_minute)]).await;
+            access.follow(leader.replica().read().ledger.access());
+            three.agreed().await;
+            let is_left_to_leader = outcome(&buyers.far_behind).is_none();
+            assert_eq!(is_left_to_leader, per_minute.is_some(), "only a leader counts attempts");
+        }
         follower.replica().set_suspect(true);
         assert_eq!(outcome(&buyers.far_behind), None, "its state may be wrong");
         follower.replica().set_suspect(false);

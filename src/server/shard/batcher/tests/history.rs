@@ -1,7 +1,7 @@
 //! Tests that no statement takes a filed record for an unknown one.
 
 use holdfast_ledger::shop::history::{RecordPlace, Volume};
-use holdfast_ledger::{NodeId, Return, ReturnOptions, ReturnedUnits};
+use holdfast_ledger::{Confirm, NodeId, Return, ReturnOptions, ReturnedUnits, Ship};
 
 use super::*;
 use crate::raft::fixtures::{apply, entry, eventually, network, propose_after, settings};
@@ -91,6 +91,28 @@ fn statement_that_names_a_filed_record_passes_only_after_its_recall() {
     });
 }
 
+/// Memory alone would call the repeat of a paid order sold out, and its checkout would refund it.
+#[test]
+fn repeat_of_a_filed_order_is_not_refused_from_memory() {
+    run(async {
+        let (mut harness, ..) = Harness::with_due_sale(2, &SimDisk::new()).await;
+        harness.alone.apply(&[open_book("t")]).await;
+        let order = |key| order_of(vec![by_ann(key, 1)]).whole();
+        let (hold, _) = held(harness.outcome(order("paid")).await);
+        let confirm = Confirm { hold, tenant: "t".into(), key: "c".into(), ..Confirm::default() };
+        let ship = Ship { hold, tenant: "t".into(), line_count: Some(1), ..Ship::default() };
+        harness.alone.apply(&[Command::Confirm(confirm), Command::Ship(ship)]).await;
+        let age_ms = 2 * settings().sold_retention_ms;
+        propose_after(&harness.alone.group, age_ms, &[Command::Advance]).await;
+        let (archive, _) = harness.handle.replica().read().ledger.due_sales(Default::default());
+        harness.outcome(Command::Archive(archive.expect("two due sales"))).await;
+
+        assert!(harness.outcome_from_memory(order("new")).is_some_and(|it| is_refused(&it)));
+        assert_eq!(harness.outcome_from_memory(order("paid")), None);
+        assert_eq!(harness.outcome(order("paid")).await, MAY_BE_FILED);
+    });
+}
+
 #[test]
 fn without_a_filter_only_the_keys_of_a_newer_item_need_no_lookup() {
     run(async {
@@ -155,8 +177,8 @@ fn leader_that_replays_its_log_admits_no_command_for_an_old_sale() {
         let applied = harness.alone.apply(&[place("k", 1)]).await;
         let Answer::Placed(placed) = &applied.answers[0] else { panic!("no hold") };
         let (hold, tenant, key) = (placed.id, "t".to_owned(), "c".to_owned());
-        let confirm = holdfast_ledger::Confirm { hold, tenant, key, ..Default::default() };
-        let ship = holdfast_ledger::Ship { hold, tenant: "t".into(), ..Default::default() };
+        let confirm = Confirm { hold, tenant, key, ..Default::default() };
+        let ship = Ship { hold, tenant: "t".into(), ..Default::default() };
         harness.alone.apply(&[Command::Confirm(confirm), Command::Ship(ship)]).await;
         let age_ms = settings().receipt_retention_ms;
         propose_after(&harness.alone.group, age_ms, &[Command::Advance]).await;

@@ -1,7 +1,9 @@
 //! Tests the answers that callers take from memory, and the claims that park a placement.
 
+use holdfast_ledger::SchemaVersion;
+
 use super::*;
-use crate::raft::fixtures::{apply, entry};
+use crate::raft::fixtures::{apply, entry, propose_in};
 use crate::shard::fast_path::CountedKeys;
 use crate::shard::fence::FenceCause;
 
@@ -10,16 +12,20 @@ const PAUSED: Outcome = Outcome::Paused(PauseReason::QuorumLost);
 #[test]
 fn memory_replays_and_refuses_only_behind_an_open_fence_and_never_grants() {
     run(async {
-        let mut harness = Harness::open(limits(), 1).await;
-        assert_eq!(harness.outcome_from_memory(place("k", 1)), None);
-        let (hold, _) = held(harness.execute(place("k", 1)).await);
-        assert_eq!(harness.outcome_from_memory(place("k", 1)).map(held), Some((hold, true)));
-        assert!(harness.outcome_from_memory(place("late", 1)).is_some_and(|it| is_sold_out(&it)));
-        harness.handle.bar(FenceCause::Digest, Some(PauseReason::QuorumLost));
-        // The other cause does not lift this one.
-        harness.handle.bar(FenceCause::Node, None);
-        for key in ["k", "late"] {
-            assert_eq!(harness.outcome_from_memory(place(key, 1)), None, "{key}");
+        for buy in PURCHASES {
+            let mut harness = Harness::with_book(1).await;
+            assert_eq!(harness.outcome_from_memory(buy(by_ann("k", 1))), None);
+            let (hold, _) = held(harness.execute(buy(by_ann("k", 1))).await);
+            let repeat = harness.outcome_from_memory(buy(by_ann("k", 1)));
+            assert_eq!(repeat.map(held), Some((hold, true)));
+            let late = harness.outcome_from_memory(buy(by_ann("late", 1)));
+            assert!(late.as_ref().is_some_and(is_refused), "{late:?}");
+            harness.handle.bar(FenceCause::Digest, Some(PauseReason::QuorumLost));
+            // The other cause does not lift this one.
+            harness.handle.bar(FenceCause::Node, None);
+            for key in ["k", "late"] {
+                assert_eq!(harness.outcome_from_memory(buy(by_ann(key, 1))), None, "{key}");
+            }
         }
     });
 }
@@ -28,21 +34,58 @@ fn memory_replays_and_refuses_only_behind_an_open_fence_and_never_grants() {
 #[test]
 fn memory_refuses_no_key_that_is_in_flight() {
     run(async {
-        let mut harness = Harness::open(limits(), 1).await;
-        let _first = harness.take(place("k", 1)).await;
-        assert_eq!(harness.outcome_from_memory(place("k", 2)), None);
-        assert!(harness.outcome_from_memory(place("other", 2)).is_some());
+        for buy in PURCHASES {
+            let mut harness = Harness::with_book(1).await;
+            let _first = harness.take(buy(by_ann("k", 1))).await;
+            assert_eq!(harness.outcome_from_memory(buy(by_ann("k", 2))), None);
+            assert!(harness.outcome_from_memory(buy(by_ann("other", 2))).is_some());
+        }
     });
 }
 
 #[test]
 fn memory_refuses_nothing_after_a_deadline_that_no_entry_has_applied() {
     run(async {
-        let mut harness = Harness::open(limits(), 1).await;
-        let brief = PlaceCommand { ttl_ms: Some(1), ..place_of("brief", 1) };
-        held(harness.execute(Command::Place(brief)).await);
-        until("the deadline", || harness.handle.replica.read().is_behind()).await;
-        assert_eq!(harness.outcome_from_memory(place("next", 1)), None);
+        for buy in PURCHASES {
+            let mut harness = Harness::with_book(1).await;
+            let brief = PlaceCommand { ttl_ms: Some(1), ..place_of("brief", 1) };
+            held(harness.execute(Command::Place(brief)).await);
+            until("the deadline", || harness.handle.replica.read().is_behind()).await;
+            assert_eq!(harness.outcome_from_memory(buy(by_ann("next", 1))), None);
+        }
+    });
+}
+
+#[test]
+fn memory_refuses_nothing_between_an_upgrade_and_its_first_entry() {
+    run(async {
+        for buy in PURCHASES {
+            let harness = Harness::on(Alone::start_unupgraded().await, limits());
+            let before = SchemaVersion(SchemaVersion::NEWEST.0 - 1);
+            let shop = [define(item(1), 1), open_book("t")];
+            propose_in(before, &harness.alone.group, 1, &shop).await;
+            assert!(harness.outcome_from_memory(buy(by_ann("k", 2))).is_some());
+            harness.handle.write_as(SchemaVersion::NEWEST);
+            assert_eq!(harness.outcome_from_memory(buy(by_ann("k", 2))), None);
+        }
+    });
+}
+
+/// On an idle shard, memory would show the same time to pay for ever.
+#[test]
+fn memory_replays_no_order_that_awaits_its_payment_from_an_old_ledger_time() {
+    run(async {
+        let mut harness = Harness::with_book(2).await;
+        let plain = order_of(vec![by_ann("plain", 1)]);
+        let mut paying = order_of(vec![by_ann("paying", 1)]);
+        paying.cart.options.pay_within_ms = Some(60_000);
+        held(harness.execute(plain.whole()).await);
+        held(harness.execute(paying.whole()).await);
+        let last_entry = harness.handle.replica.read().ledger.now();
+        let is_old = || harness.handle.replica.read().time() > Some(UnixMs(last_entry.0 + 1_000));
+        until("a second without an entry", is_old).await;
+        assert!(harness.outcome_from_memory(plain.whole()).is_some());
+        assert_eq!(harness.outcome_from_memory(paying.whole()), None);
     });
 }
 
@@ -111,11 +154,13 @@ fn buyers_units_in_flight_count_towards_the_limit_until_they_are_decided() {
 #[test]
 fn new_leader_refuses_and_reads_nothing_before_it_has_applied_an_entry_of_its_own() {
     run(async {
-        let mut harness = Harness::open(limits(), 1).await;
+        let mut harness = Harness::with_book(1).await;
         apply(harness.handle.replica(), &entry(0, 99));
         let restoring = Outcome::Paused(PauseReason::Restoring);
-        assert_eq!(harness.outcome_from_memory(place("k", 2)), None);
-        assert_eq!(one(harness.take(place("k", 2)).await).await, restoring);
+        for buy in PURCHASES {
+            assert_eq!(harness.outcome_from_memory(buy(by_ann("k", 2))), None);
+            assert_eq!(one(harness.take(buy(by_ann("k", 2))).await).await, restoring);
+        }
         let read = harness.send(vec![Statement::query(Query::Availability(item(1)), None)], LONG);
         harness.deliver().await;
         assert_eq!(one(read).await, restoring);

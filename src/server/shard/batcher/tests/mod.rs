@@ -4,6 +4,7 @@
 // A test expects one answer and panics on any other.
 #![allow(clippy::wildcard_enum_match_arm)]
 
+mod attempts;
 mod draw;
 mod history;
 mod keys;
@@ -19,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::kit;
-use crate::raft::fixtures::{Alone, SHARD, define, item, run, until};
+use crate::raft::fixtures::{Alone, SHARD, define, item, open_book, order_of, run, until};
 use crate::shard::call::Addressed;
 use crate::shard::handle::{ShardHandle, assemble};
 use crate::shard::pending_calls::PendingCalls;
@@ -60,6 +61,13 @@ impl Harness {
         let alone = Alone::start().await;
         alone.apply(&[define(item(1), total)]).await;
         Harness::on(alone, limits)
+    }
+
+    /// As [`Harness::open`], with the tenant's order book.
+    async fn with_book(total: u64) -> Harness {
+        let harness = Harness::open(limits(), total).await;
+        harness.alone.apply(&[open_book("t")]).await;
+        harness
     }
 
     fn on(alone: Alone, limits: ShardLimits) -> Harness {
@@ -162,6 +170,18 @@ fn place_of(key: &str, quantity: u64) -> PlaceCommand {
 
 fn place(key: &str, quantity: u64) -> Command {
     Command::Place(place_of(key, quantity))
+}
+
+/// Makes a placement into a single hold, or into the line of an order.
+type Purchase = fn(PlaceCommand) -> Command;
+const PURCHASES: [Purchase; 2] = [Command::Place, |line| order_of(vec![line]).whole()];
+
+fn by_ann(key: &str, quantity: u64) -> PlaceCommand {
+    kit::place(item(1), Some("ann"), key, quantity)
+}
+
+fn is_refused(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Answered(Answer::Refused(_)))
 }
 
 /// Returns a hold's id and whether the answer was a replay.

@@ -40,7 +40,7 @@ fn packed(order: &HoldView, units: u64) -> Command {
 
 /// Returns the results of a scene under the schema versions 8 and 9.
 fn before_and_after<T>(spread: &[(&str, u16)], scene: fn(&mut DistantShop) -> T) -> [T; 2] {
-    [SchemaVersion::EIGHTH, SchemaVersion::NINTH]
+    [SchemaVersion(8), SchemaVersion(9)]
         .map(|version| scene(&mut DistantShop::of(version, &CATALOG, spread)))
 }
 
@@ -157,9 +157,9 @@ fn delivery_note_raises_a_spread_item_and_never_lowers_it() {
 
 #[test]
 fn order_from_before_the_upgrade_needs_no_migration() {
-    let mut shop = DistantShop::of(SchemaVersion::EIGHTH, &CATALOG, &[("a", 1), ("card", 2)]);
+    let mut shop = DistantShop::of(SchemaVersion(8), &CATALOG, &[("a", 1), ("card", 2)]);
     let ((order, _), _) = (shop.sell("a*2"), shop.sell("card"));
-    shop.version = SchemaVersion::NINTH;
+    shop.version = SchemaVersion(9);
     shop.wait_days(1);
     assert_eq!(shop.list_to_ship(), [order.id]);
     let changed = shop.grant(shop.change(&order, "a", "b"));

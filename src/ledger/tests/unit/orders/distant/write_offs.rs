@@ -13,7 +13,7 @@ impl DistantShop {
 fn write_offs_leave_the_total_once_however_their_reports_arrive() {
     for (distance, arrivals) in [(1, [0, 0, 1, 0]), (1, [1, 0, 1, 1]), (0, [0, 1, 0, 1])] {
         // From version 11 on, the buckets of one shard report in the same entry.
-        let version = if distance == 0 { SchemaVersion::TENTH } else { SchemaVersion::NEWEST };
+        let version = if distance == 0 { SchemaVersion(10) } else { SchemaVersion::NEWEST };
         let mut shop = DistantShop::of(version, &CATALOG, &[("a", distance)]);
         let (line, own) = (shop.sell("a*9").1[0], shop.shard(distance));
         let reports = [2, 3].map(|units| {

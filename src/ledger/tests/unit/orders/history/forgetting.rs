@@ -5,7 +5,7 @@ use crate::holds::bucket::watermarks::EMPTY_SLOTS;
 use crate::holds::item::lookup::first_bucket;
 
 fn of_version_7() -> FilingShop {
-    FilingShop::of(OrderShop::of_version(SchemaVersion::SEVENTH, 99, &unlimited()))
+    FilingShop::of(OrderShop::of_version(SchemaVersion(7), 99, &unlimited()))
 }
 
 fn watermarks(shop: &FilingShop) -> BTreeMap<u16, u64> {
@@ -20,7 +20,7 @@ fn one_kept_sale_keeps_no_other_from_the_upgrade_on() {
         let reach = |shop: &mut FilingShop, day| {
             shop.reach_day(day);
             if day == upgrade {
-                shop.plain.version = SchemaVersion::EIGHTH;
+                shop.plain.version = SchemaVersion(8);
                 shop.send(set_history(history * DAY));
                 shop.reach_day(day);
             }
@@ -66,7 +66,7 @@ fn sales_that_version_7_has_kept_wait_a_week_for_the_choice_of_a_history() {
             shop.reach_day(day);
             assert_eq!(shop.ledger.grace_warning(true).is_some(), warns);
         }
-        shop.plain.version = SchemaVersion::EIGHTH;
+        shop.plain.version = SchemaVersion(8);
         [200, 206].into_iter().for_each(|day| shop.reach_day(day));
         assert!(kept.iter().all(|it| shop.knows(it)));
         if let Some(days) = history {
@@ -91,7 +91,7 @@ fn empty_slots_share_one_watermark_from_the_upgrade_on_and_no_id_comes_twice() {
         Vec::from_iter(watermarks(shop).into_keys())
     };
     assert_eq!(abandon(&mut shop, 20, 2), [0, 1, 2, 3]);
-    shop.plain.version = SchemaVersion::EIGHTH;
+    shop.plain.version = SchemaVersion(8);
     assert_eq!(abandon(&mut shop, 1, 4), [EMPTY_SLOTS]);
     let sale = shop.buy(shop.single("0", "a", false));
     assert_eq!(abandon(&mut shop, 20, 6), [sale.id.slot, EMPTY_SLOTS]);

@@ -27,7 +27,7 @@ impl Beginning {
         let quotas = Vec::from_iter((0..count).map(|_| 1 + random.below(10)));
         let plans = Vec::from_iter(quotas.iter().map(|it| (*it, random.below(it + 1))));
         let usual = Beginning::with_regions(if seed % 4 == 2 { &[(20, 0)] } else { &plans });
-        let version = if seed % 4 == 3 { SchemaVersion::TENTH } else { usual.version };
+        let version = if seed % 4 == 3 { SchemaVersion(10) } else { usual.version };
         Beginning { version, sweeps: !seed.is_multiple_of(3), ..usual }
     }
 }

@@ -160,7 +160,7 @@ impl History {
 
     fn open_shop(&self) -> Vec<Ledger> {
         // Only version 7 has deficits and names substitutes.
-        let version = [SchemaVersion::SIXTH, SchemaVersion::SEVENTH][self.orders.len() % 2];
+        let version = [SchemaVersion(6), SchemaVersion(7)][self.orders.len() % 2];
         let open = |shard| {
             let mut ledger = Ledger::new(ShardId(shard), settings(SHARDS));
             kit::apply_in(version, &mut ledger, self.start.0, Vec::new());

@@ -264,6 +264,11 @@ impl NodeApi for ModelCluster {
         }
     }
 
+    /// No node sells under older rules. The model does, to show that its checks can fail.
+    fn schema(&self) -> SchemaVersion {
+        SchemaVersion::NEWEST
+    }
+
     fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
         if let Some(ledger) = self.ledgers().get(usize::from(shard.0)) {
             read(ledger, ledger.applied());

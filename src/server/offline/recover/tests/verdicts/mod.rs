@@ -122,7 +122,7 @@ async fn laws_of_a_payment_fail_under_the_rules_of_version_7() {
         let mut seeds = 0..10 * SEEDS;
         while !missing.is_empty() {
             let seed = seeds.next().unwrap_or_else(|| panic!("{shards} shards: no {missing:?}"));
-            let run = ModelRun::new(by_item(shards), SchemaVersion::SEVENTH, seed);
+            let run = ModelRun::new(by_item(shards), SchemaVersion(7), seed);
             let result = Box::pin(run.stocked(false).await.play()).await;
             missing.retain(|law| result != Err(*law));
         }

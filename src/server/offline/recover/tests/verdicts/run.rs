@@ -80,7 +80,7 @@ impl ModelRun {
         seed: u64,
     ) -> ModelRun {
         let cluster = ModelCluster::new(homes, schema);
-        let allows_history = homes.keeps_tenants_whole() && schema >= SchemaVersion::EIGHTH;
+        let allows_history = homes.keeps_tenants_whole() && schema >= SchemaVersion(8);
         let has_history = allows_history && seed % 2 == 1;
         if allows_history {
             cluster.set_history(if has_history { 3_660 * DAY } else { 0 });
@@ -93,7 +93,7 @@ impl ModelRun {
             (0..).map(|n| format!("{stem}{n}")).find(fits).expect("some name")
         });
         let within = [0, 30 * MINUTE, 14 * DAY, 14 * DAY][wire.state().below(4)];
-        let timed = Today((schema >= SchemaVersion::EIGHTH).then_some(within));
+        let timed = Today((schema >= SchemaVersion(8)).then_some(within));
         let protocols = match seed % 5 {
             0 => vec![Released],
             1 => vec![Today(None)],
