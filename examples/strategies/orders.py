@@ -164,7 +164,7 @@ def parse_options(words: list[str]) -> argparse.Namespace:
         type=build,
         default=[("holdfast", None)],
         metavar="BINARY[:SHARDS]",
-        help="a cluster for each (holdfast from PATH or target/release); SHARDS gives homes by item",
+        help="a cluster for each (holdfast from PATH or target/release); SHARDS: homes by item",
     )
     add(
         "--loads",

@@ -15,7 +15,7 @@ use holdfast_server::storage::RealDisk;
 
 use crate::backend::kit;
 use crate::campaign::{MEMORY, TURN};
-use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
+use crate::node_parts::{adopt, eventually, free_address, parts, spawner, upgrade};
 
 const ITEMS: usize = 4_096;
 const BATCH: usize = 128;
@@ -75,6 +75,7 @@ fn item_costs_a_node_at_most_a_kilobyte_and_its_first_holds_less() {
         let node = NodeController::open(config, parts, spawner()).await.expect("it opens");
         let node = NodeHandle(node);
         node.begin(vec![adopt(&node, "c1", 1).await]).await.expect("it begins");
+        upgrade(&node).await;
         // The first half fills the node's buffers. In the second, every table doubles once.
         cost(&node, 0..ITEMS, define).await;
         let item = cost(&node, ITEMS..2 * ITEMS, define).await;

@@ -14,7 +14,9 @@ use crate::workload::orders::features::{OrderFeature, OrderSupport};
 use crate::{check, profile};
 
 fn missed(history: &History, workloads: &[Workload]) -> Vec<&'static str> {
-    let coverage = Coverage { workloads: workloads.to_vec(), shards: 3, ..Coverage::default() };
+    let orders = OrderSupport { shards: 3, is_shop: false };
+    let coverage =
+        Coverage { workloads: workloads.to_vec(), shards: 3, orders, ..Coverage::default() };
     let wanted = profile::named("thin").expect("a profile").minimums;
     let minimums = coverage.minimums(history, &check::judge(history), &wanted);
     minimums.iter().filter(|minimum| !minimum.met).map(|minimum| minimum.name).collect()

@@ -98,10 +98,10 @@ fn kept_verdict_goes_when_the_home_shard_no_longer_repeats_it() {
     run(async {
         let shop = SoldOutShop::open().await;
         shop.node.release(shop.all_units).await;
+        let key = (shop.node.layout.item(), shop.node.level(SECOND).region);
         // The home shard also keeps its verdict for a while.
         suspend_for_an_hour();
         shop.verdicts().keep(&shop.line);
-        let key = (shop.node.layout.item(), shop.node.level(SECOND).region);
         until("its end", || shop.node.exchange.kept_verdicts.latest(key).is_none()).await;
     });
 }

@@ -115,14 +115,15 @@ fn item_queries(name: &ItemName) -> Vec<Query> {
     others.into_iter().chain(lists).collect()
 }
 
-/// The release also took the key of an envelope for a key's owner, whatever it carried.
+/// The release took an envelope's key only from its carrier, whatever command was inside.
 fn is_keyed(command: &Command) -> bool {
     const TO_OWNER: u16 = 3;
-    let names_key = matches!(command, Command::OpenBucket(carrier)
-        if carrier.region_name == "\0envelope"
+    if let Command::OpenBucket(carrier) = command {
+        return carrier.region_name == "\0envelope"
             && carrier.place.1 == TO_OWNER
-            && carrier.definition.metadata.contains_key("key"));
-    names_key || holdfast_ledger::Command::from(command.clone()).is_keyed()
+            && carrier.definition.metadata.contains_key("key");
+    }
+    holdfast_ledger::Command::from(command.clone()).is_keyed()
 }
 
 impl Outcome {

@@ -227,9 +227,11 @@ impl ModelCluster {
     }
 
     fn apply(&self, ledger: &mut Ledger, stamp: UnixMs, command: &PackedCommand) -> Answer {
-        assert!(command.since() <= self.schema, "{command:?}");
+        // A restore raises older data.
+        let schema = self.schema.max(ledger.rules_version());
+        assert!(command.since() <= schema, "{command:?}");
         let commands = std::slice::from_ref(command);
-        let answer = kit::apply_packed(self.schema, ledger, stamp.0, commands).remove(0);
+        let answer = kit::apply_packed(schema, ledger, stamp.0, commands).remove(0);
         assert_eq!(ledger.figures().invariant_broken, 0, "{command:?}");
         answer
     }

@@ -119,7 +119,8 @@ async fn payment_gets_one_verdict_through_the_steps_of_a_cart() {
 async fn laws_of_a_payment_fail_under_the_rules_of_version_7() {
     for shards in [1, 2] {
         let mut missing = vec![BrokenLaw::SoldAndRefunded, BrokenLaw::NeedlessRefund];
-        let mut seeds = 0..10 * SEEDS;
+        // These seeds have only the checkout of that version.
+        let mut seeds = (0..50 * SEEDS).step_by(5);
         while !missing.is_empty() {
             let seed = seeds.next().unwrap_or_else(|| panic!("{shards} shards: no {missing:?}"));
             let run = ModelRun::new(by_item(shards), SchemaVersion(7), seed);

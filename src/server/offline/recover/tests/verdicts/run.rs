@@ -93,7 +93,7 @@ impl ModelRun {
             (0..).map(|n| format!("{stem}{n}")).find(fits).expect("some name")
         });
         let within = [0, 30 * MINUTE, 14 * DAY, 14 * DAY][wire.state().below(4)];
-        let timed = Today((schema >= SchemaVersion(8)).then_some(within));
+        let timed = Today(Some(within));
         let protocols = match seed % 5 {
             0 => vec![Released],
             1 => vec![Today(None)],
