@@ -66,5 +66,6 @@ def nodes(start_cluster: Callable[..., list[str]]) -> list[str]:
 @pytest.fixture(scope="session")
 def shop_node(binary: Path) -> Iterator[list[str]]:
     """The URL of a shop of one node. Give each test its own tenant."""
-    with dev_node(binary, *(f"--set={key}" for key in SLOW_DISK)) as url:
+    # The binary may be that of 0.1.1, which needs the flag.
+    with dev_node(binary, "--shop", *(f"--set={key}" for key in SLOW_DISK)) as url:
         yield [url]

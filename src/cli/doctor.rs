@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_ledger::HomeRule;
+use holdfast_ledger::{HomeRule, SchemaVersion};
 use holdfast_server::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
     LogFacts, LogVerdict, Severity, inspect_with,
@@ -133,7 +133,11 @@ fn render(found: &Inspection, homes: Option<HomeRule>) -> String {
         };
         lines.push(alert_text(mark, &finding.what, &finding.why, &finding.act));
     }
+    let is_old = found.identity.is_some() && found.schema_version < SchemaVersion::OLDEST_SERVED.0;
     let last = match found.worst {
+        None | Some(Severity::Note) if is_old => {
+            "sound, but the node starts only with --migrate (docs/operating/upgrade.md)"
+        }
         None => "sound: the node starts",
         Some(Severity::Note) => "sound: the node starts, and handles the above itself",
         Some(Severity::Warning) => "the node starts; act on the above",

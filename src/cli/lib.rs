@@ -126,7 +126,7 @@ struct GlobalArgs {
     /// Print JSON on stdout instead of tables.
     #[arg(long, global = true)]
     json: bool,
-    /// The encoding of a CSV file that has no byte order mark, such as windows-1252.
+    /// Read CSV files in this encoding, such as windows-1252, unless they have a byte order mark.
     #[arg(
         long,
         global = true,

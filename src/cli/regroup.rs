@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::offline::recover::{
     ClusterRegroup, RecoverOverrides, RegroupPlan, refuse_second_recovery, require_empty,
 };
@@ -100,7 +99,7 @@ impl RegroupArgs {
 }
 
 fn print_plan(ClusterRegroup { recovery, plan }: &ClusterRegroup, console: Console) {
-    let RegroupPlan { shards_before, homes_before, schema_before, shards, tenants, .. } = plan;
+    let RegroupPlan { shards_before, homes_before, shards, tenants, .. } = plan;
     console.message(&outcome::findings(recovery, NewCluster::Regrouped));
     console.message(&format!(
         "It has {}, chosen by {}. It gets {shards}, chosen by tenant:",
@@ -115,13 +114,6 @@ fn print_plan(ClusterRegroup { recovery, plan }: &ClusterRegroup, console: Conso
     }
     if tenants.len() > NAMES_SHOWN {
         console.message(&format!("… and {} more; --json lists all.", tenants.len() - NAMES_SHOWN));
-    }
-    let schema = SchemaVersion::OLDEST_SERVED;
-    if *schema_before < schema {
-        console.message(&format!(
-            "Its schema version rises from {schema_before} to {schema}, so every node needs this \
-             build."
-        ));
     }
     console.message(&format!(
         "Its history will keep old sales for {}. Once a sale is filed, it cannot regroup again.",

@@ -1,15 +1,23 @@
 //! Constraints between configuration keys.
 
+use holdfast_ledger::SchemaVersion;
+
 use super::{ConfigFault, NodeConfig};
 
 /// Returns the constraints that `config` violates.
 pub(super) fn contradictions(config: &NodeConfig) -> Vec<ConfigFault> {
-    let NodeConfig { cluster, http, peer, raft, batch, log, .. } = config;
+    let NodeConfig { node, cluster, http, peer, raft, batch, log, .. } = config;
     let segment_min = 4 * batch.entry_bytes_max.max(peer.append_bytes_max);
     let less = |a: u64, b: u64, rule| (a < b, rule, format!("{a} ≥ {b}"));
     let at_most = |a: u64, b: u64, rule| (a <= b, rule, format!("{a} > {b}"));
     let at_least = |a: u64, b: u64, rule| (a >= b, rule, format!("{a} < {b}"));
     let rules = [
+        at_least(
+            node.schema_max.into(),
+            SchemaVersion::OLDEST_SERVED.0.into(),
+            "node.schema_max is below the first version from which this build sells: remove the \
+             key, and see docs/operating/upgrade.md#older-data",
+        ),
         at_least(
             cluster.sold_retention_ms,
             cluster.receipt_retention_ms,

@@ -131,9 +131,9 @@ keys! {
         /// threads if there are fewer threads than shards. 0 uses the number of cores; more threads
         /// only add context switches.
         shard_threads: u16 = 0, integer(0, 256);
-        /// The newest schema version that this node reads and writes. A lower value keeps a
-        /// rollback possible: `holdfast cluster upgrade` goes no further while any node sets one.
-        schema_max: u16 = 11, integer(11, 11);
+        /// The newest schema version that this node reads and writes, at least 11. A value below
+        /// the default keeps a rollback possible: `holdfast cluster upgrade` goes no further.
+        schema_max: u16 = 11, integer(1, 11);
         /// Whether the node starts on data from before schema version 11, as with `serve
         /// --migrate`. It then sells nothing until `holdfast cluster upgrade` has run.
         migrate: Switch = Switch::Off, ValueRule::OneOf(Switch::WORDS);

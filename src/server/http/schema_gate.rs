@@ -14,7 +14,7 @@ use crate::runtime::Instant;
 
 /// The reason why a node sells nothing below [`SchemaVersion::OLDEST_SERVED`].
 pub(super) const NOT_UPGRADED: &str = "this node has not seen the end of the cluster's founding or \
-    migration. If none is under way, run `holdfast cluster upgrade`";
+    migration. `holdfast cluster upgrade` ends either, and `cluster init` runs it by itself";
 
 impl HttpState {
     /// Returns whether this node knows that the cluster has a version under which it sells.

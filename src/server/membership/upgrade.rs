@@ -20,8 +20,8 @@ use super::preflight::every_shard_is_led;
 use super::report::ClusterView;
 use crate::runtime::Instant;
 
-/// Returns the newest version that all members read, or `None` if none reads a newer one than the
-/// active.
+/// Returns the newest version that all members read, or `None` if none that answers reads a newer
+/// one than the active.
 ///
 /// # Errors
 ///
@@ -40,7 +40,7 @@ fn target_version(view: &ClusterView) -> Result<Option<SchemaVersion>, RuleViola
     }
     let needed = view.schema.next().max(SchemaVersion::OLDEST_SERVED);
     let reads = |node: &NodeId| view.reads_of(*node).is_some_and(|reads| reads.has(needed));
-    if !is_migration && members.iter().all(|node| view.reads_of(*node).is_some() && !reads(node)) {
+    if !is_migration && !members.iter().any(reads) {
         return Ok(None);
     }
     let Some(node) = members.iter().find(|node| !reads(node)) else {
@@ -185,6 +185,7 @@ mod tests {
         let rule = rule.expect_err("node 2 is silent");
         assert!(rule.words.contains("node 2 does not answer"), "{rule:?}");
         assert_eq!(target_version(&view(&[(1, Some(11)), (2, Some(11))])), Ok(None));
+        assert_eq!(target_version(&view(&[(1, Some(11)), (2, Some(11)), (3, None)])), Ok(None));
     }
 
     #[test]

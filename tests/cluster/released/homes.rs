@@ -27,6 +27,8 @@ pub(super) async fn share_a_shop() {
         let done = finish(old.env("HOLDFAST_URL", fleet.url(1)).current_dir(fleet.dir()));
         assert_eq!(done.code, Some(0), "{done:?}");
     }
+    // The release records no version in a directory that it has not served.
+    fleet.allow_migration();
     serve(&mut fleet, 1, "new").await;
     Till::of(&fleet, "default").has_taken("cap", [0, 1]).await;
 }

@@ -62,7 +62,7 @@ impl CallLog {
 }
 
 pub(super) async fn trade_for_a_hundred_days() {
-    let mut fleet = Fleet::prepare(Plan::new(3, 1));
+    let mut fleet = Fleet::prepare(Plan::new(3, 1).by_item());
     let Some(clock) = Clock::new(fleet.dir().join("clock")) else { return };
     for (node, build) in fleet.ids().zip([Build::Released, Build::Released, Build::Today]) {
         clock.drive(&mut fleet, node);
