@@ -339,6 +339,8 @@ released-clients: released-build
 	ln -sfn "$(CURDIR)/.ci/node_modules" target/released/source/.ci/node_modules
 	$(MAKE) --directory target/released/source --assume-old=$(NODE_TOOLS) typescript
 	sed -i '$(FOUND_BY_ITEM)' target/released/source/examples/strategies/servers.py
+	sed -i 's/dev_node(binary, f/dev_node(binary, "--set=cluster.homes=item", f/' \
+		target/released/source/clients/tests/test_checkout.py
 	sed -i 's/"--shards=4"/"--homes=item"/' target/released/source/clients/tests/test_verdicts.py
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		$(PYTHON_BIN)/pytest --quiet --ignore-glob='*/test_install_*' \

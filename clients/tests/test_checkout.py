@@ -194,7 +194,8 @@ def restored(binary, tmp_path_factory):
     def holdfast(*words):
         subprocess.run([binary, *words, "--url", url], cwd=folder, check=True)
 
-    with dev_node(binary, f"--set=http.listen={http}", f"--set=peer.listen={peer}"):
+    settings = ("cluster.homes=item", f"http.listen={http}", f"peer.listen={peer}")
+    with dev_node(binary, *(f"--set={setting}" for setting in settings)):
         shop = Shop([url], 9, tenant="default")
         place(shop.client, "held", ORDER)
         shop.client.place_order(**ORDER | BRIEF, key="expired")

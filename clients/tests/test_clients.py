@@ -159,7 +159,7 @@ def test_case(nodes, language, case):
     expected = {"sold": 0} | case["expect"]
     assert {name: seen.get(name) for name in expected} == expected, result
     if result["outcome"] == "unknown":
-        assert result["key"] == options.get("key", "")
+        assert (result["key"] or "") == options.get("key", "")
     assert len({(request.path, request.body) for request in proxy.requests}) == len(set(verbs))
     for request in proxy.requests:
         assert request.headers.get("idempotency-key") == options.get("key")

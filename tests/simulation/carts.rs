@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, try_join_all};
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime;
 use serde_json::{Value, json};
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures_util::future::{join, try_join};
 use holdfast::api::{Hold, HoldState, Item};
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime;
 use serde_json::json;
 

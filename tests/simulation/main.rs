@@ -14,14 +14,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_ledger::SchemaVersion;
 use parking_lot::Mutex;
 
 use simulation::cut::{Cut, Keep};
 use simulation::shrink::shrink;
 use simulation::trace::Trace;
 use simulation::verdict::Verdict;
-use simulation::{long_faults, majority, plan, run, scale, senders, stage};
+use simulation::{long_faults, majority, run, scale, senders, stage};
 
 /// The default number of seeds.
 const SEEDS: u64 = 260;

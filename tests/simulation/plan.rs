@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::config::NodeConfig;
 use holdfast_server::peer::SimDefaults;
 use rand::rngs::SmallRng;

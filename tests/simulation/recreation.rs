@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use holdfast::api::Hold;
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime;
 use serde_json::{Value, json};
 
 use super::call::{Ask, CallResult};
 use super::judge::parsed;
-use super::phases::{ask_until, decided, probe_of};
+use super::phases::{ask_until, decided};
 use super::plan::{NODES, Plan};
 use super::stage::{play_plan, until};
 use super::trace::Trace;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{join, try_join_all};
-use holdfast_ledger::{HoldId, HoldState, SchemaVersion};
+use holdfast_ledger::{HoldId, HoldState};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::api::BatchResults;
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime;
 use serde_json::{Value, json};
 

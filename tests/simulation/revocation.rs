@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime;
 use serde_json::json;
 
@@ -22,7 +21,7 @@ use super::world::World;
 const PROMISE: Duration = Duration::from_secs(10);
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
-    let mut plan = Plan::bare(seed, 2, vec![ticket(1_000, 1)]);
+    let plan = Plan::bare(seed, 2, vec![ticket(1_000, 1)]);
     play_plan(plan, trace, async |world: Arc<World>| {
         revoke_behind_a_partition(&world).await?;
         revoke_during_a_replacement(&world).await?;

@@ -11,7 +11,6 @@ use std::time::Duration;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use futures_util::future::{join_all, join3};
 use holdfast::api::{Hold, HoldState};
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime;
 use parking_lot::Mutex;
 use serde::Deserialize;

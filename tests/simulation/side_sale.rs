@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join;
-use holdfast_ledger::{Found, HoldView, ItemName, Ledger, Query, SchemaVersion, ShardId};
+use holdfast_ledger::{Found, HoldView, ItemName, Ledger, Query, ShardId};
 use holdfast_server::raft::{ApplyObserver, set_apply_observer};
 use holdfast_server::runtime::{self, now};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all, try_join, try_join_all};
-use holdfast_ledger::{HoldId, HoldState, SchemaVersion};
+use holdfast_ledger::{HoldId, HoldState};
 use holdfast_server::runtime;
 use parking_lot::Mutex;
 use serde_json::{Value, json};

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join;
-use holdfast_ledger::SchemaVersion;
 use holdfast_server::runtime::{self, now};
 use ring::hmac;
 use serde_json::{Value, json};

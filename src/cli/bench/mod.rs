@@ -163,7 +163,7 @@ pub(super) struct Bench {
     #[arg(long, conflicts_with = "client_batching")]
     client_unbatched: bool,
     /// In `unary` and `sold-out`, place orders of one line instead of single holds.
-    #[arg(long, requires = "shop", conflicts_with_all = ["client_batching", "client_unbatched"])]
+    #[arg(long, requires = "cluster", conflicts_with_all = ["client_batching", "client_unbatched"])]
     orders: bool,
     /// Total units of each new item; for `seats`, at most 4,096,000. Default for `rush`: 10,000.
     #[arg(long, value_parser = quantity, default_value = "1000000000000",
