@@ -61,7 +61,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 pub(super) fn crossing(seed: u64, trace: Trace) -> Verdict {
     super::stage::play_plan(Plan::bare(seed, 2, Vec::new()), trace, async |world: Arc<World>| {
         // A cart gathers its lines step by step only if they lie on several shards.
-        let [a, b] = [0, 1].map(|shard| super::phases::probe_of(&world, shard));
+        let [a, b] = [0, 1].map(|shard| super::phases::name_on(&world, "last", shard));
         for item in [&a, &b] {
             let create = Ask::put(format!("/v1/items/{item}"), json!({"total": 1}));
             ask_until(&world, 0, create, &[200, 201]).await?;

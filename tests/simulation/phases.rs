@@ -73,7 +73,12 @@ pub(super) async fn decided(
 
 /// Returns an item name whose home is this shard, unless the plan is a shop's.
 pub(super) fn probe_of(world: &World, shard: u16) -> String {
-    let name = |n: u32| format!("probe-{n}");
+    name_on(world, "probe", shard)
+}
+
+/// Returns a name that begins with `stem`, and that hashes to a shard.
+pub(super) fn name_on(world: &World, stem: &str, shard: u16) -> String {
+    let name = |n: u32| format!("{stem}-{n}");
     let home = |item: String| {
         let name = ItemName { tenant: "default".to_owned(), item };
         home_shard(name.borrowed(), world.plan.shards)

@@ -100,7 +100,7 @@ async fn keeps_its_laws(plan: Plan, goods: &[Good]) {
 
 #[tokio::test]
 async fn record_stays_true_for_a_year_on_one_shard() {
-    Box::pin(keeps_its_laws(Plan::new(1, 1), &Good::ALL)).await;
+    Box::pin(keeps_its_laws(Plan::new(1, 1).by_item(), &Good::ALL)).await;
 }
 
 #[tokio::test]
