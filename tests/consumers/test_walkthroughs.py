@@ -20,7 +20,7 @@ ROOT = Path(__file__).parent.parent.parent
 SHOP_PATH = [f"docs/guides/{topic}.md" for topic in ("tour", "checkout", "modelling")]
 GUIDES = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/guides/*.md"))
 # These also run on a cluster with homes by item.
-REFERENCE = [f"docs/reference/{topic}.md" for topic in ("payments", "retries", "requests", "older")]
+REFERENCE = [f"docs/reference/{topic}.md" for topic in ("payments", "retries", "requests", "carts")]
 LEFT_OUT = {
     "docs/guides/languages.md": "needs Go and Java; see tests/plain_http",
     "docs/guides/rush.md": "starts its own cluster; see test_rush.py",
@@ -167,5 +167,5 @@ def test_reader_of_sales_files_reads_an_export(binary: Path, tmp_path: Path, dev
     Reader(binary, tmp_path, dev).follow("docs/guides/books.md", "docs/reference/csv.md")
 
 
-def test_holds_and_reference_run_without_shop(binary: Path, tmp_path: Path, demo: str) -> None:
+def test_holds_and_reference_run_with_homes_by_item(binary: Path, tmp_path: Path, demo: str) -> None:
     Reader(binary, tmp_path, demo).follow("docs/guides/holds.md", *REFERENCE)
