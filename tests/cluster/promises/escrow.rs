@@ -29,17 +29,19 @@ async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
     wait_spread(&fleet, "ticket").await;
     let before = fleet.read(1, "/v1/items/ticket/transfers").await;
     assert_eq!(before.number_of("bound"), 20);
+    // The first spreading may have passed units through these pairs.
+    let [to_second, to_third] = [sent(&before.body, 1, 2), sent(&before.body, 2, 3)];
     let path = "/v1/items/ticket/transfers";
     let body = json!({"from": 1, "to": 2, "quantity": 20});
     let moved = fleet.insist(2, path, "m", &body).await;
-    assert_eq!((moved.status, moved.number_of("sent")), (200, 20), "{moved:?}");
+    assert_eq!((moved.status, moved.number_of("sent")), (200, to_second + 20), "{moved:?}");
     assert_eq!(moved.header("idempotent-replayed"), None, "{moved:?}");
     // The key still replays its own outcome after another transfer between the same buckets.
     let other = json!({"from": 1, "to": 2, "quantity": 5});
-    assert_eq!(fleet.insist(1, path, "n", &other).await.number_of("sent"), 25);
+    assert_eq!(fleet.insist(1, path, "n", &other).await.number_of("sent"), to_second + 25);
     for id in [3, 1, 2] {
         let again = fleet.insist(id, path, "m", &body).await;
-        assert_eq!((again.status, again.number_of("sent")), (200, 20), "{again:?}");
+        assert_eq!((again.status, again.number_of("sent")), (200, to_second + 20), "{again:?}");
         assert_eq!(again.header("idempotent-replayed"), Some("true"), "{again:?}");
     }
     for (field, of) in [("quantity", 19), ("to", 3), ("from", 0)] {
@@ -74,9 +76,7 @@ async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
         assert!(run(&moved).contains("accepted"), "{}", run(&["transfer", "ticket"]));
     }
     let moved = fleet.read(2, path).await;
-    let pairs = moved.body["transfers"].as_array().cloned().unwrap_or_default();
-    let pair = pairs.iter().find(|one| (&one["from"], &one["to"]) == (&json!(2), &json!(3)));
-    assert_eq!(pair.map(|pair| pair["sent"].clone()), Some(json!(10)), "{moved:?}");
+    assert_eq!(sent(&moved.body, 2, 3), to_third + 10, "{moved:?}");
     let picture = run(&["layout", "ticket"]);
     assert_eq!(picture.lines().filter(|line| line.contains("░░░")).count(), 4, "{picture}");
     let dry = ["regions", "ticket", "--set", "default=300", "--set", "asia=100:0:2", "--dry-run"];
@@ -88,6 +88,13 @@ async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
     gathered(&fleet, "ticket", "asia", &body).await;
     let audit = settled_audit(&fleet, "ticket").await;
     assert_eq!((audit.number_of("available"), audit.number_of("held")), (370, 30));
+}
+
+/// Returns the units that one bucket has ever sent to another, from a list of transfers.
+fn sent(list: &serde_json::Value, from: u64, to: u64) -> u64 {
+    let pairs = list["transfers"].as_array().expect("a list");
+    let pair = pairs.iter().find(|pair| pair["from"] == from && pair["to"] == to);
+    pair.map_or(0, |pair| pair["sent"].as_u64().expect("a number"))
 }
 
 /// Lets buyers buy everything while each node is killed once, and counts what they got.

@@ -9,7 +9,7 @@ use crate::{self as engine, CopyState, ItemNumber, Placed};
 /// The answer to one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// The command placed a hold. [`Placed::view`] combines command and answer into a full view.
+    /// The command placed a hold.
     Placed(Placed),
     /// A hold was changed, or was already in the requested state.
     Hold {

@@ -65,7 +65,6 @@ pub struct HoldView {
     /// The buyer, when one was named.
     pub buyer: Option<String>,
     /// The state at ledger time. A hold is expired from its deadline on, swept or not.
-    /// See also [`HoldView::is_waiting`].
     pub state: HoldState,
     /// Units requested at placement.
     pub quantity: u64,

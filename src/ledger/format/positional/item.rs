@@ -34,7 +34,7 @@ pub struct Definition {
     /// The rules for holds placed from now on.
     pub rules: HoldRules,
     /// How many units a buyer may have held and sold at once within a region; none when absent.
-    /// After [`Definition::requiring_buyer`], read it with [`Definition::buyer_limit`].
+    /// Read it with [`Definition::buyer_limit`], because it can also mark a required buyer.
     pub limit_per_buyer: Option<u64>,
     /// No hold is placed before this moment.
     pub opens_at: Option<UnixMs>,

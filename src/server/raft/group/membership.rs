@@ -145,7 +145,8 @@ impl Group {
         changed.map_err(|error| error.to_string())
     }
 
-    /// As [`Group::change_members`], with a typed error.
+    /// Changes the membership if `leader` still leads and the latest membership entry is still
+    /// `at`. Waits up to `within` for the change to be committed and applied.
     pub(crate) async fn commit_member_change(
         &self,
         change: MemberChange,

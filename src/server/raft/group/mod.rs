@@ -361,7 +361,8 @@ impl Group {
         self.checkpoint_before((u64::MAX, u64::MAX)).await
     }
 
-    /// Like [`Group::regular_checkpoint`], without pauses once the replica's volume is `next_due`.
+    /// Like [`Group::checkpoint`], but throttled while the node is busy, until the replica's volume
+    /// is `next_due`.
     pub(crate) async fn checkpoint_before(
         &self,
         next_due: (u64, u64),
