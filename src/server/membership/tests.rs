@@ -158,7 +158,7 @@ fn one_upgrade_ends_a_migration_although_a_member_is_silent() {
         let upgrade = async || order(&cluster, &ClusterChange::Upgrade, false).await;
         upgrade().await.expect("it is upgraded");
         assert_eq!(cluster.coordinator().local_schema().0, holdfast_ledger::SchemaVersion::NEWEST);
-        assert_eq!(upgrade().await, Err("every-node-reads-it"), "it sells now, and needs all");
+        upgrade().await.expect("a repeat finds nothing to do");
     });
 }
 
