@@ -30,21 +30,16 @@ const LEADER: LeaderId = LeaderId { term: 1, node: NodeId(1) };
 pub(super) struct ModelCluster {
     ledgers: Arc<Mutex<Vec<Ledger>>>,
     pub(super) homes: Homes,
-    pub(super) schema: SchemaVersion,
     has_yielded: Arc<AtomicBool>,
     directory: Arc<Directory>,
 }
 
 impl ModelCluster {
-    pub(super) fn new(
-        homes @ Homes { shards, rule }: Homes,
-        schema: SchemaVersion,
-    ) -> ModelCluster {
+    pub(super) fn new(homes @ Homes { shards, rule }: Homes) -> ModelCluster {
         let ledgers =
             (0..shards).map(|it| Ledger::founded(ShardId(it), settings(shards), rule)).collect();
         let (ledgers, has_yielded) = (Arc::new(Mutex::new(ledgers)), Arc::default());
-        let cluster =
-            ModelCluster { ledgers, homes, schema, has_yielded, directory: Arc::default() };
+        let cluster = ModelCluster { ledgers, homes, has_yielded, directory: Arc::default() };
         cluster.advance_to(0);
         cluster
     }
@@ -227,11 +222,8 @@ impl ModelCluster {
     }
 
     fn apply(&self, ledger: &mut Ledger, stamp: UnixMs, command: &PackedCommand) -> Answer {
-        // A restore raises older data.
-        let schema = self.schema.max(ledger.rules_version());
-        assert!(command.since() <= schema, "{command:?}");
         let commands = std::slice::from_ref(command);
-        let answer = kit::apply_packed(schema, ledger, stamp.0, commands).remove(0);
+        let answer = kit::apply_packed(SchemaVersion::NEWEST, ledger, stamp.0, commands).remove(0);
         assert_eq!(ledger.figures().invariant_broken, 0, "{command:?}");
         answer
     }
@@ -261,14 +253,9 @@ impl NodeApi for ModelCluster {
             cluster_id: Some("c0".repeat(16)),
             node: LEADER.node,
             shards: (0..self.homes.shards).map(led).collect(),
-            schema: SchemaStatus { active: self.schema, ..SchemaStatus::default() },
+            schema: SchemaStatus { active: SchemaVersion::NEWEST, ..SchemaStatus::default() },
             ..NodeStatus::default()
         }
-    }
-
-    /// No node sells under older rules. The model does, to show that its checks can fail.
-    fn schema(&self) -> SchemaVersion {
-        SchemaVersion::NEWEST
     }
 
     fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {

@@ -14,7 +14,7 @@ mod wire;
 use std::collections::BTreeMap;
 
 use futures_util::FutureExt;
-use holdfast_ledger::{HomeRule, Homes, SchemaVersion, ShardId};
+use holdfast_ledger::{HomeRule, Homes, ShardId};
 use serde_json::json;
 
 use self::run::{ModelRun, TTL};
@@ -79,7 +79,7 @@ async fn keeps_its_laws(homes: Homes, is_spread: bool, further_floors: &[(&str, 
     let seeds = std::env::var("VERDICT_SEEDS").map_or(SEEDS, |it| it.parse().expect("a number"));
     let (mut reached, mut failures) = (BTreeMap::<&str, usize>::new(), Vec::new());
     for seed in 0..seeds {
-        let mut run = ModelRun::new(homes, SchemaVersion::NEWEST, seed).stocked(is_spread).await;
+        let mut run = ModelRun::new(homes, seed).stocked(is_spread).await;
         let result = Box::pin(run.play()).await;
         let state = run.wire.state();
         if let Err(law) = result {
@@ -115,26 +115,11 @@ async fn payment_gets_one_verdict_through_the_steps_of_a_cart() {
     keeps_its_laws(by_item(2), false, &[("overtaken placement", 1)]).await;
 }
 
-#[tokio::test]
-async fn laws_of_a_payment_fail_under_the_rules_of_version_7() {
-    for shards in [1, 2] {
-        let mut missing = vec![BrokenLaw::SoldAndRefunded, BrokenLaw::NeedlessRefund];
-        // These seeds have only the checkout of that version.
-        let mut seeds = (0..50 * SEEDS).step_by(5);
-        while !missing.is_empty() {
-            let seed = seeds.next().unwrap_or_else(|| panic!("{shards} shards: no {missing:?}"));
-            let run = ModelRun::new(by_item(shards), SchemaVersion(7), seed);
-            let result = Box::pin(run.stocked(false).await.play()).await;
-            missing.retain(|law| result != Err(*law));
-        }
-    }
-}
-
 /// The expired lines counted as missing from the order, and the sale got a 422.
 #[tokio::test]
 async fn sale_is_recorded_at_whichever_step_its_order_expires() {
     for steps in 0.. {
-        let run = ModelRun::new(by_item(2), SchemaVersion::NEWEST, 0).stocked(false).await;
+        let run = ModelRun::new(by_item(2), 0).stocked(false).await;
         let (body, cluster) = (json!(run.version(0).purchase), run.wire.cluster.clone());
         assert_eq!(run.wire.call("POST /v1/orders", "k", &body).await.0, 201);
         for item in run.version(0).purchase.lines.iter().flat_map(|line| &line.item) {

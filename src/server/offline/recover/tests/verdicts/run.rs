@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use holdfast_client::{Payment, Purchase, Selection};
 use holdfast_ledger::{
-    Found, HoldState, Homes, Ledger, NameRef, OrderBook, Query, Receipt, SchemaVersion, home_shard,
+    Found, HoldState, Homes, Ledger, NameRef, OrderBook, Query, Receipt, home_shard,
 };
 use serde_json::{Value, json};
 
@@ -74,13 +74,9 @@ pub(super) struct ModelRun {
 }
 
 impl ModelRun {
-    pub(super) fn new(
-        homes @ Homes { shards, .. }: Homes,
-        schema: SchemaVersion,
-        seed: u64,
-    ) -> ModelRun {
-        let cluster = ModelCluster::new(homes, schema);
-        let allows_history = homes.keeps_tenants_whole() && schema >= SchemaVersion(8);
+    pub(super) fn new(homes @ Homes { shards, .. }: Homes, seed: u64) -> ModelRun {
+        let cluster = ModelCluster::new(homes);
+        let allows_history = homes.keeps_tenants_whole();
         let has_history = allows_history && seed % 2 == 1;
         if allows_history {
             cluster.set_history(if has_history { 3_660 * DAY } else { 0 });
