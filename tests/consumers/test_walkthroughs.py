@@ -167,5 +167,7 @@ def test_reader_of_sales_files_reads_an_export(binary: Path, tmp_path: Path, dev
     Reader(binary, tmp_path, dev).follow("docs/guides/books.md", "docs/reference/csv.md")
 
 
-def test_holds_and_reference_run_with_homes_by_item(binary: Path, tmp_path: Path, demo: str) -> None:
+def test_holds_and_reference_run_with_homes_by_item(
+    binary: Path, tmp_path: Path, demo: str
+) -> None:
     Reader(binary, tmp_path, demo).follow("docs/guides/holds.md", *REFERENCE)
