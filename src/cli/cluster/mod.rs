@@ -178,7 +178,6 @@ pub(super) async fn initialise(
         .map_err(|failure| wiped::lost_member(nodes, &views).unwrap_or(failure))?;
     if let Some(cluster_id) = founded {
         bar.finish_and_clear();
-        let views: Vec<&NodeView> = views.iter().collect();
         let homes = check_same_cluster(&views, choice.shards, choice.rule)?;
         wait_for_leaders(&clients).await?;
         return Ok(InitResult { cluster_id, homes, is_new: false });
@@ -235,7 +234,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<NodeView>, CliError> {
 ///
 /// [`CliError::Usage`] lists the differences. [`CliError::Unavailable`]: no node is active.
 fn check_same_cluster(
-    views: &[&NodeView],
+    views: &[NodeView],
     shards: Option<u16>,
     rule: Option<HomeRule>,
 ) -> Result<Homes, CliError> {
@@ -458,16 +457,15 @@ mod tests {
                 .collect();
             NodeView { node, nodes, shards: vec![Shard::default()], ..NodeView::default() }
         };
-        let (one, two, three) = (view(1), view(2), view(3));
-        assert!(check_same_cluster(&[&three, &two, &one], Some(1), None).is_ok());
-        assert!(check_same_cluster(&[&one, &two, &three], None, None).is_ok());
-        let fewer = check_same_cluster(&[&one, &two], None, None).expect_err("two of three");
+        assert!(check_same_cluster(&[3, 2, 1].map(view), Some(1), None).is_ok());
+        assert!(check_same_cluster(&[1, 2, 3].map(view), None, None).is_ok());
+        let fewer = check_same_cluster(&[1, 2].map(view), None, None).expect_err("two of three");
         assert!(fewer.to_string().contains("node 3 at h:3"), "{fewer}");
         let shards =
-            check_same_cluster(&[&one, &two, &three], Some(8), None).expect_err("other shards");
+            check_same_cluster(&[1, 2, 3].map(view), Some(8), None).expect_err("other shards");
         assert!(shards.to_string().contains("1 shards") && shards.exit_code() == 2, "{shards}");
         let stopped = NodeView { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
-        let stopped = check_same_cluster(&[&stopped], None, None).expect_err("no part");
+        let stopped = check_same_cluster(&[stopped], None, None).expect_err("no part");
         assert!(stopped.to_string().contains("its log"), "{stopped}");
     }
 }

@@ -189,7 +189,9 @@ fn report_counts_no_entry_that_a_majority_lacks() {
         let at = group.membership().at;
         let learner = member(NodeId(4), &cluster.member(THIRD).peer_addr);
         let change = MemberChange::Learners([(NodeId(4), learner)].into());
-        runtime::spawn(async move { group.change_members(change, leader, at, PATIENCE).await });
+        runtime::spawn(
+            async move { group.commit_member_change(change, leader, at, PATIENCE).await },
+        );
         let report = || cluster.coordinator().report().shards.remove(0);
         until("the new member", || report().members.contains(&NodeId(4))).await;
         assert!(!report().settled);

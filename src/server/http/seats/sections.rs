@@ -37,11 +37,11 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     };
     let fields = call.fields()?;
     let has_blocked = fields.has("blocked");
-    let SentSection { section, mentions_on_request } = read_section(section, fields)?;
+    let SentSection { section, mentions_on_request: clears_on_request } =
+        read_section(section, fields)?;
     let record = section.record;
     // Sending the original plan again must not put returned units back on sale.
     let keeps_blocked = !has_blocked && !record.resale;
-    let clears_on_request = mentions_on_request;
     let set = SetSection { name, record, keeps_blocked, if_revision, clears_on_request };
     let command = Command::SetSection(set);
     let (answer, origin) = state.change(call, command).await.map_err(about_the_section)?;

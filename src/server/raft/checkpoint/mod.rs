@@ -258,7 +258,8 @@ mod tests {
             let group = &alone.group;
             let newest = || group.checkpoints().current().expect("a checkpoint").1.sequence;
             let regular = async {
-                group.regular_checkpoint().await.expect("the regular checkpoint");
+                let never = (u64::MAX, u64::MAX);
+                group.checkpoint_before(never).await.expect("the regular checkpoint");
                 newest()
             };
             let requested = async {

@@ -128,25 +128,6 @@ impl Group {
 
     /// Changes the membership if `leader` still leads and the latest membership entry is still
     /// `at`. Waits up to `within` for the change to be committed and applied.
-    ///
-    /// # Errors
-    ///
-    /// A message. Unless it starts with `refused`, the change may still take effect; check
-    /// [`Group::membership`].
-    #[cfg(test)]
-    pub(crate) async fn change_members(
-        &self,
-        change: MemberChange,
-        leader: LeaderId,
-        at: Option<LogPosition>,
-        within: Duration,
-    ) -> Result<(), String> {
-        let changed = self.commit_member_change(change, leader, at, within).await;
-        changed.map_err(|error| error.to_string())
-    }
-
-    /// Changes the membership if `leader` still leads and the latest membership entry is still
-    /// `at`. Waits up to `within` for the change to be committed and applied.
     pub(crate) async fn commit_member_change(
         &self,
         change: MemberChange,
@@ -204,11 +185,12 @@ mod tests {
             let before = group.membership().at;
             let add = |within| {
                 let learners = BTreeMap::from([(NodeId(2), member(NodeId(2), ""))]);
-                group.change_members(MemberChange::Learners(learners), own.leader, before, within)
+                let change = MemberChange::Learners(learners);
+                group.commit_member_change(change, own.leader, before, within)
             };
             group.replica.announce(position(0, 0));
             let refusal = add(Duration::from_millis(100)).await.expect_err("it is too early");
-            assert!(refusal.starts_with("refused: no entry"), "{refusal}");
+            assert!(matches!(refusal, MemberChangeError::LeadershipNotEstablished), "{refusal}");
             assert_eq!(group.membership().at, before);
 
             let apply = async { group.replica.announce(own) };

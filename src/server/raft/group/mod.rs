@@ -351,16 +351,6 @@ impl Group {
         self.checkpoint_at(None).await
     }
 
-    /// Like [`Group::checkpoint`], but throttled while the node is busy.
-    ///
-    /// # Errors
-    ///
-    /// As [`Group::checkpoint`].
-    #[cfg(test)]
-    pub(crate) async fn regular_checkpoint(&self) -> std::io::Result<LogPosition> {
-        self.checkpoint_before((u64::MAX, u64::MAX)).await
-    }
-
     /// Like [`Group::checkpoint`], but throttled while the node is busy, until the replica's volume
     /// is `next_due`.
     pub(crate) async fn checkpoint_before(
