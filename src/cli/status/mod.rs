@@ -16,7 +16,6 @@ mod memory;
 mod poll;
 mod restore;
 mod retention;
-mod schema;
 pub(super) mod shops;
 mod shortage;
 mod tables;
@@ -140,7 +139,8 @@ impl Status {
             outage.extend(stalls.map(|one| one.what.clone()));
             outage.extend(shortage::stopped_shards(&cluster, &views));
         }
-        outage.extend(schema::alert(&cluster).map(|alert| alert.what));
+        let migrating = alerts.iter().filter(|one| one.kind == Some(AlertKind::AwaitsUpgrade));
+        outage.extend(migrating.map(|one| one.what.clone()));
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
         }
@@ -187,7 +187,6 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
     }
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_alert));
     found.extend(differing_settings(views));
-    found.extend(schema::alert(cluster));
     let reported = views.iter().flat_map(|view| {
         // A stale node mistakes its own isolation for a loss of quorum, and of the other nodes.
         let is_mistaken = move |one: &&StatusAlert| {

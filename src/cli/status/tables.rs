@@ -6,7 +6,7 @@ use holdfast_server::http::AlertKind;
 
 use super::poll::is_stale;
 use super::view::{NodeView, outage};
-use super::{schema, unknown_node_at, view_of};
+use super::{unknown_node_at, view_of};
 use crate::output::format::{bar, or_blank, size, span};
 use crate::output::{schema_range, table};
 
@@ -106,7 +106,6 @@ fn sync(disk: &NodeDisk) -> String {
 pub(super) fn shards(cluster: &NodeView, views: &[NodeView], stalled: &[u16]) -> Table {
     let mut rows =
         table(&["shard", "leader", "preferred", "quorum age", "applied", "checkpoint", "state"]);
-    let healthy = if schema::awaits_upgrade(cluster) { "AWAITS THE UPGRADE" } else { "grants" };
     for shard in &cluster.shards {
         let id = shard.shard;
         let leader = shard.leader;
@@ -115,7 +114,13 @@ pub(super) fn shards(cluster: &NodeView, views: &[NodeView], stalled: &[u16]) ->
         let seen = leader_view
             .and_then(|view| view.shards.iter().find(|own| own.shard == id))
             .unwrap_or(shard);
-        let state = if stalled.contains(&id) { "COMMITS NOTHING" } else { healthy };
+        let state = if stalled.contains(&id) {
+            "COMMITS NOTHING"
+        } else if leader_view.is_some_and(|view| view.reports(AlertKind::AwaitsUpgrade)) {
+            "AWAITS THE UPGRADE"
+        } else {
+            "grants"
+        };
         let age = seen.quorum_age_ms;
         let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR_WIDTH / 2), span(ms)));
         let checkpoint = seen.checkpoint_age_ms.map(|ms| format!("{} ago", span(ms)));

@@ -13,8 +13,9 @@ use crate::raft::PackedCommand;
 use crate::runtime::Instant;
 
 /// The reason why a node sells nothing below [`SchemaVersion::OLDEST_SERVED`].
-pub(super) const NOT_UPGRADED: &str = "this node has not seen the end of the cluster's founding or \
-    migration. `holdfast cluster upgrade` ends either, and `cluster init` runs it by itself";
+pub(super) const NOT_UPGRADED: &str = "this node sells nothing until it has seen the cluster's \
+    upgrade. If the cluster was started with --migrate, or founded over HTTP, run `holdfast \
+    cluster upgrade`";
 
 impl HttpState {
     /// Returns whether this node knows that the cluster has a version under which it sells.

@@ -97,7 +97,10 @@ async fn awaits_its_migration(fleet: &mut Fleet, data: &Path, schema: u16) {
         let answer = early.on(&mut fleet.caller(1)).await;
         assert!(answer.status == 503 && answer.text.contains("cluster upgrade"), "{answer:?}");
     }
-    assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"], json!(schema));
+    let view = fleet.read(1, "/admin/v1/cluster").await.body;
+    assert_eq!(view["schema"]["active"], json!(schema));
+    let alerts = view["troubles"].as_array().expect("a list");
+    assert!(alerts.iter().any(|alert| alert["kind"] == "awaits-upgrade"), "{alerts:?}");
 }
 
 async fn restarts_without_the_flag(mut fleet: Fleet, name: &str, sold: &Value) {

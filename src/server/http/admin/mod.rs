@@ -57,6 +57,7 @@ pub(super) fn own_view(state: &HttpState) -> ClusterBody {
     if status.stopped.is_none() {
         // The step comes before the pauses that it ends: the sort below is stable.
         cluster.troubles.splice(0..0, alerts::moved_nodes(&state.node.unrecorded_moves()));
+        cluster.troubles.extend(alerts::awaited_upgrade(state, &status));
         cluster.troubles.extend(health::tokens::alerts(&state.access));
         cluster.troubles.extend(alerts::stopped_webhooks(&state.gateway.webhook_progress()));
         cluster.history = health::history::survey(state, &state.node.shards());

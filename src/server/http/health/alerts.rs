@@ -3,13 +3,13 @@
 //! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these alerts.
 
 use holdfast_client::api::Severity;
-use holdfast_ledger::PauseReason;
 use holdfast_ledger::cluster::webhooks::WebhookProgress;
+use holdfast_ledger::{PauseReason, SchemaVersion};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{BEHIND_ENTRIES_MAX, progress};
-use crate::http::health;
+use crate::http::{HttpState, health};
 use crate::membership::UnrecordedMove;
 use crate::routing::MemberSpec;
 use crate::service::{Abstention, MemoryShortage, NodeProgress, NodeStatus};
@@ -33,7 +33,7 @@ pub(crate) struct NodeAlert {
     /// The remedy, with a command where possible.
     pub act: String,
     /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner`,
-    /// `short-disk`, `short-memory` or `other`. Kinds may be added.
+    /// `short-disk`, `short-memory`, `awaits-upgrade` or `other`. Kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -62,6 +62,8 @@ pub enum AlertKind {
     ShortDisk,
     /// The same, for lack of memory.
     ShortMemory,
+    /// The reporting node sells nothing under the cluster's schema version.
+    AwaitsUpgrade,
     #[serde(other)]
     Other,
 }
@@ -129,6 +131,22 @@ pub(crate) fn alerts(
     found.extend(pause_alerts(status));
     found.sort_by_key(|one| std::cmp::Reverse(one.severity));
     found
+}
+
+/// Reports that a node with a leader sells nothing until its cluster is upgraded.
+pub(crate) fn awaited_upgrade(state: &HttpState, status: &NodeStatus) -> Option<NodeAlert> {
+    // Without a leader, the node may only lack the entries of the upgrade.
+    let has_leader = status.shards.first().is_some_and(|shard| shard.leader.is_some());
+    if state.is_upgraded() || !has_leader {
+        return None;
+    }
+    let alert = broken(
+        format!("node {} sells nothing under schema version {}", status.node, state.node.schema()),
+        format!("this build sells from version {} on", SchemaVersion::OLDEST_SERVED),
+        "once every running node has this build: holdfast cluster upgrade. To go on selling with \
+         the old build instead, start it here again (docs/operating/upgrade.md)",
+    );
+    Some(NodeAlert { kind: AlertKind::AwaitsUpgrade, ..alert })
 }
 
 /// Names the one step that lets a majority form with members at new addresses.

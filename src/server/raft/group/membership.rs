@@ -195,7 +195,7 @@ mod tests {
 
             let apply = async { group.replica.announce(own) };
             let (added, ()) = futures_util::future::join(add(Duration::from_secs(30)), apply).await;
-            assert_eq!(added, Ok(()));
+            added.expect("the change is committed");
         });
     }
 }
