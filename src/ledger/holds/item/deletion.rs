@@ -52,6 +52,10 @@ impl Ledger {
         if self.names.get(&item.record.name) == Some(&key) {
             self.names.remove(&item.record.name);
         }
+        // As after a load, a deleted item has no pool.
+        for bucket in self.buckets.of_item_mut(key) {
+            bucket.is_pooled = false;
+        }
         let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
         for bucket in buckets {
             self.context.unsettled.remove(&bucket);
