@@ -190,7 +190,7 @@ _UNIT_STATES: Sequence[UnitState] = ("free", "held", "sold", "blocked")
 _GRACE_SECONDS = 0.05
 _KEY_IS_USED = ("key-voided", "idempotency-key-reused")
 # These refusals hold for every copy of a request, including one that is still in transit.
-_FINAL = {*_KEY_IS_USED, "hold-confirmed", "hold-released", "hold-shipped"}
+_FINAL = {*_KEY_IS_USED, "hold-confirmed", "hold-released", "hold-shipped", "paid-twice"}
 # So does `not-replaceable`, except for a hold that can still get its units or be sold.
 _MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
 # These statuses judge the request itself, unlike those of an outage, a pause, a limit or a token.
@@ -202,7 +202,6 @@ _FLAG_DEFAULTS = {
     "restock": True,
     "lines": False,
     "after_shipment": False,
-    "confirm": False,
     "only_free": False,
     "protect": False,
 }
@@ -466,13 +465,15 @@ class ItemDefinition(TypedDict, total=False):
     """An item's rules. A new item needs `total`; later it must be absent or unchanged."""
 
     total: int
-    limit_per_buyer: int
+    limit_per_buyer: int | None
     buyer_required: bool
-    hold: HoldRules
-    sale: SaleWindow
-    waiting: WaitingList
+    hold: HoldRules | None
+    sale: SaleWindow | None
+    waiting: WaitingList | None
     draw: DrawSource
     includes: list[BundlePart]
+    # Lets `includes` change while bundles are held or sold, which keep their old parts.
+    sold_keep_parts: bool
     buckets: int
     regions: dict[str, Region]
     metadata: dict[str, str]
@@ -1472,7 +1473,7 @@ def _member(name: str, value: object, prefix: str) -> object:
     label = prefix + name
     if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance", "set_total"):
         return _integer(label, value)
-    if name in ("adjacent", "reacquire", "only_free"):
+    if name in ("adjacent", "reacquire", "only_free", "confirm"):
         return _flag(label, value)
     if name == "returns":
         return _sold_units(label, value)
@@ -1522,7 +1523,7 @@ def _order_line(name: str, line: object) -> Json:
 
 def _order(lines: object, buyer: object, confirm: object, **members: object) -> Json:
     body = {"buyer": _text("buyer", buyer), "lines": _each("lines", lines, _order_line)}
-    return body | _members(**members) | _flags(confirm=confirm)
+    return body | _members(confirm=confirm, **members)
 
 
 def _purchase(purchase: object, key: str) -> _Placement:
@@ -1542,7 +1543,7 @@ def _purchase(purchase: object, key: str) -> _Placement:
         raise TypeError(f"purchase has no member {member!r}")
     buyer = given.pop("buyer", None)
     if "item" not in given:
-        terms = _order(given.pop("lines", None), buyer, False, **given)
+        terms = _order(given.pop("lines", None), buyer, None, **given)
         return _Placement(key, {"order": True, "buyer": buyer}, terms)
     item, region = _text("item", given.pop("item")), given.pop("region", None)
     terms = _selection(**given)
@@ -1792,7 +1793,7 @@ class _BaseClient(ABC):
         lines: list[Json] | None = None,
         replaces: str | None = None,
         returns: Json | None = None,
-        confirm: bool = False,
+        confirm: bool | None = None,
         again: bool = False,
     ) -> Held | Refused | Unknown:
         """Sets units aside. Pass `again` if an earlier call with this key has no known result.
@@ -1804,10 +1805,11 @@ class _BaseClient(ABC):
         `{"hold": id, "quantity": 2}`, takes back sold units; `quantity` then defaults to as many.
         Both leave the old hold unchanged if the placement is refused.
 
-        `returns` takes `after_shipment` and `restock`, as `return_units` does. With it, `confirm`
-        sells the new hold at once; the result is `Held` with a sold hold, also for a repeated call.
+        `returns` takes `after_shipment` and `restock`, as `return_units` does. It needs `confirm`.
+        True sells the new hold at once; the result is `Held` with a sold hold, also for a repeated
+        call. False only holds it, and its units go on sale if it expires.
         """
-        terms = _flags(confirm=confirm) | _selection(
+        terms = _members(confirm=confirm) | _selection(
             replaces=replaces,
             returns=returns,
             quantity=quantity,
@@ -1857,7 +1859,7 @@ class _BaseClient(ABC):
         ttl_ms: int | None = None,
         replaces: str | None = None,
         returns: Json | None = None,
-        confirm: bool = False,
+        confirm: bool | None = None,
         again: bool = False,
     ) -> Held | Refused | Unknown:
         """Sets the units of all lines aside, or none. The results are those of `place`.
@@ -1875,7 +1877,7 @@ class _BaseClient(ABC):
         last, doubt = await self._send_placement(placement, deadline)
         if last.kind == "ok":
             return Held(_hold(last.body), last.replayed)
-        is_sold = "confirm" in placement.terms and last.slug == "hold-confirmed"
+        is_sold = placement.terms.get("confirm") and last.slug == "hold-confirmed"
         if is_sold and (sold := last.body.get("hold")):
             # A problem omits the hold's units.
             return Held(_hold(await self._read_hold(sold, deadline) or sold), replayed=True)
@@ -1899,7 +1901,7 @@ class _BaseClient(ABC):
             # A cart would delay the other calls of its batch.
             operation = None if is_cart else {"op": "place", "key": key} | scope | body
         call = _Call("POST", path, body, _check_header("key", key), names=placement.items())
-        if placement.is_paid or "confirm" in terms:
+        if placement.is_paid or terms.get("confirm"):
             call = replace(call, is_marked_urgent=True)
         attempt = self._sender(call, operation)
         time_to_void = min(self._timeout / 4, 1.0)
@@ -1995,7 +1997,7 @@ class _BaseClient(ABC):
         lines: list[Json] | None = None,
         replaces: str | None = None,
         returns: Json | None = None,
-        confirm: bool = False,
+        confirm: bool | None = None,
         wait_ms: int | None = None,
         again: bool = False,
     ) -> Done | Refused | Unknown:
@@ -2013,7 +2015,7 @@ class _BaseClient(ABC):
             row=row,
         )
         body |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
-        body |= _members(buyer=buyer, region=region, wait_ms=wait_ms) | _flags(confirm=confirm)
+        body |= _members(buyer=buyer, region=region, wait_ms=wait_ms, confirm=confirm)
         return await self._record(f"{_item_path(item)}/sales", body, key, again)
 
     async def record_order(
@@ -2026,7 +2028,7 @@ class _BaseClient(ABC):
         ttl_ms: int | None = None,
         replaces: str | None = None,
         returns: Json | None = None,
-        confirm: bool = False,
+        confirm: bool | None = None,
         again: bool = False,
     ) -> Done | Refused | Unknown:
         """Like `record_sale`, for an order. Its lines name the items and seats that were sold."""
@@ -2342,7 +2344,8 @@ class _BaseClient(ABC):
     ) -> Item:
         """Creates an item or replaces all its rules. Raises `HoldfastError`.
 
-        An omitted rule gets its default. `if_match` is the `revision` that the item must have.
+        `if_match` is the `revision` that the item must have. Without it, a definition that omits
+        one of the item's rules is refused: pass `None` to end a rule.
         """
         body = _dict("definition", definition)
         return _typed(Item, await self.request("PUT", _item_path(item), body, if_match=if_match))

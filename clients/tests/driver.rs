@@ -67,7 +67,7 @@ struct Options {
     /// The sold units of an exchange, or the list of a change.
     returns: Value,
     hold: String,
-    confirm: bool,
+    confirm: Option<bool>,
     restock: Option<bool>,
     after_shipment: bool,
     only_free: bool,

@@ -99,7 +99,11 @@ fn purchase(item: Option<&str>, lines: &Value, options: &Options) -> Purchase {
     purchase = options.sold_units().into_iter().fold(purchase, Purchase::returning);
     purchase =
         options.wait_ms.into_iter().map(Duration::from_millis).fold(purchase, Purchase::or_wait);
-    let purchase = if options.confirm { purchase.confirmed() } else { purchase };
+    let purchase = match options.confirm {
+        Some(true) => purchase.confirmed(),
+        Some(false) => purchase.unconfirmed(),
+        None => purchase,
+    };
     if options.again { purchase.again() } else { purchase }
 }
 

@@ -129,6 +129,8 @@ def test_case(nodes, language, case):
         key = options["key"] = "successor"
         returns = {"hold": hold, "quantity": 1}
         options[gives_back] = returns if gives_back == "returns" else hold
+        if gives_back == "returns":
+            options["confirm"] = False
     if case.get("order"):
         call |= {"call": "place_order", "target": [{"item": shop.item}]}
     if verb == "ship":

@@ -247,6 +247,8 @@ export interface ItemDefinition {
   metadata?: Record<string, string>;
   /** Makes the item a bundle of these parts. */
   includes?: readonly { item: string; quantity?: number }[];
+  /** Lets `includes` change while bundles are held or sold, which keep their old parts. */
+  sold_keep_parts?: boolean;
   /** Gives the item a waiting list; `{}` takes the defaults. */
   waiting?: { max?: number; longest_ms?: number };
   draw?: { source: string };
@@ -259,7 +261,7 @@ export interface ItemDefinition {
 }
 
 /** An item's definition and state. `Client.stock` reads its figures. */
-export interface Item extends Omit<ItemDefinition, "buckets"> {
+export interface Item extends Omit<ItemDefinition, "buckets" | "sold_keep_parts"> {
   item: string;
   /** An item that is deleted and created again has a new number. */
   number: number;
@@ -500,7 +502,10 @@ export interface PlaceOptions extends Keyed, UnitSelection {
   replaces?: string;
   /** Takes back these sold units in the same step. `quantity` then defaults to as many. */
   returns?: SoldUnits;
-  /** With `returns`, sells the new hold at once. The outcome is `held`, also when repeated. */
+  /**
+   * Required with `returns`. `true` sells the new hold at once; the outcome is `held`, also when
+   * repeated. `false` only holds it, and its units go on sale if it expires.
+   */
   confirm?: boolean;
   buyer?: string;
   region?: string;
@@ -756,7 +761,7 @@ const EVENT_WAIT_MS = 10_000;
 const UNIT_STATES = ["free", "held", "sold", "blocked"] as const;
 const KEY_IS_USED = ["key-voided", "idempotency-key-reused"];
 /** These refusals hold for every copy of a request, including one that is still in transit. */
-const FINAL = [...KEY_IS_USED, "hold-confirmed", "hold-released", "hold-shipped"];
+const FINAL = [...KEY_IS_USED, "hold-confirmed", "hold-released", "hold-shipped", "paid-twice"];
 /** So does `not-replaceable`, except for a hold that can still get its units or be sold. */
 const MAY_BECOME_REPLACEABLE = ["waiting", "not-sold"];
 /** These statuses judge the request, unlike those of an outage, a pause, a limit or a token. */
@@ -1248,10 +1253,17 @@ function orderLine(name: string, value: unknown): Json {
   return selection(rejectUnknown(name, value, names), names, `${name}.`);
 }
 
+/** An exchange has no default for `confirm`, so `false` is sent too. */
+function confirmFlag(given: Json): Json {
+  if (given.confirm === undefined) return {};
+  const confirm = checkFlag("confirm", given.confirm);
+  return confirm || given.returns ? { confirm } : {};
+}
+
 function orderBody(lines: unknown, options: unknown): Json {
   const given = rejectUnknown("options", options, [...ORDER, "confirm", "key", "again"]);
   checkText("buyer", given.buyer);
-  const terms = { ...members(given, ORDER), ...changedFlags(given, { confirm: false }) };
+  const terms = { ...members(given, ORDER), ...confirmFlag(given) };
   return { ...terms, lines: checkEach("lines", lines, orderLine) };
 }
 
@@ -1260,7 +1272,7 @@ function holdPlacement(item: string, options: PlaceOptions, waitMs?: number): Pl
   const body = selection(given, PLACEMENT);
   // A wider object may have another member of this name, such as a method.
   if (body.returns || given.confirm === true) {
-    Object.assign(body, changedFlags(given, { confirm: false }));
+    Object.assign(body, confirmFlag(given));
   }
   const isCart = Array.isArray(body.lines) && body.lines.length > 0;
   if (!isCart) delete body.lines;
@@ -2242,7 +2254,7 @@ export class Client {
    */
   async recordSale(item: string, options: PlaceOptions & { wait_ms?: number }): Promise<Changed> {
     const given = rejectUnknown("options", options, [...SALE, "confirm", "key", "again"]);
-    const body = { ...selection(given, SALE), ...changedFlags(given, { confirm: false }) };
+    const body = { ...selection(given, SALE), ...confirmFlag(given) };
     return this.#record(itemPath(item, "/sales"), body, options);
   }
 
@@ -2521,7 +2533,7 @@ export class Client {
     throw failure("GET", attempts);
   }
 
-  /** Creates an item, or replaces all its rules. */
+  /** Creates an item, or replaces all its rules. To end a rule by omitting it, pass `ifMatch`. */
   async putItem(item: string, definition: ItemDefinition, options?: Conditional): Promise<Item> {
     const body = checkBody(checkObject("definition", definition));
     return this.#configure("PUT", itemPath(item), body, options);

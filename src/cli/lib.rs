@@ -204,7 +204,7 @@ enum CliVerb {
     #[command(
         subcommand,
         after_help = "Examples:
-  holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required
+  holdfast item create ticket-1 --total 100 --limit-per-buyer 2
   holdfast item availability ticket-1
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'"
     )]
@@ -479,10 +479,10 @@ mod tests {
     fn version_names_the_commit_where_it_is_known_and_the_schema_versions_always() {
         let package = env!("CARGO_PKG_VERSION");
         let known = version_of("0123456789ab");
-        let response = format!("{package} (commit 0123456789ab, schema versions 1 to 11)");
+        let response = format!("{package} (commit 0123456789ab, schema versions 1 to 12)");
         assert!(known.starts_with(&response), "{known}");
         let unknown = version_of("");
-        let response = format!("{package} (schema versions 1 to 11)");
+        let response = format!("{package} (schema versions 1 to 12)");
         assert!(unknown.starts_with(&response), "{unknown}");
         let rendered = CommandLine::command().render_version();
         assert_eq!(rendered.trim(), format!("holdfast {}", version()));

@@ -81,6 +81,7 @@ pub use holds::item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode};
 pub use holds::item::distribution::Distribution;
 pub use holds::item::layout::LOCAL_REGIONS_RULE;
 pub use holds::item::listing::{ItemCursor, ItemSummary};
+pub use holds::item::rules::ItemRule;
 pub use holds::item::settings::ItemSettings;
 pub use holds::item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
 pub use holds::key::hashes::home_shard;

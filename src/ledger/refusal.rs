@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::shop::cart::BundlePart;
-use crate::{HoldId, HoldView, KeyScope, NoteLines, Referral, ReplaceObstacle, ShardId, UnixMs};
+use crate::{
+    HoldId, HoldView, ItemRule, KeyScope, NoteLines, Referral, ReplaceObstacle, ShardId, UnixMs,
+};
 
 /// The reason why a command was refused. A refused command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,6 +197,25 @@ pub enum Refusal {
     ShipmentsUnread { shards: Vec<ShardId> },
     /// A count or a change cannot be judged until stock has moved between the item's buckets.
     StockMoving,
+    /// The plain form of the call could lose stock or money. The key stays unused.
+    Undecided(Choice),
+    /// Another payment than the confirm's has bought the hold.
+    PaidTwice { hold: Box<HoldView> },
+}
+
+/// A decision that a caller must make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Choice {
+    /// Whether an exchange is sold at once.
+    Confirm,
+    /// The buyer whose limit counts the hold.
+    Buyer,
+    /// The lines that come back while the buyer keeps goods.
+    ReturnedLines,
+    /// Whether a definition ends a rule that it omits.
+    DroppedRule(ItemRule),
+    /// Whether held and sold bundles keep parts that their item no longer includes.
+    SoldBundles,
 }
 
 /// A line that has found too little stock in its bucket.

@@ -430,22 +430,15 @@ async fn retry_of_a_wait_for_events_waits_only_for_the_rest() {
 }
 
 #[tokio::test]
-async fn refused_change_is_made_final_unless_nobody_can_repeat_its_key() {
-    let shipped = || problem(409, "hold-shipped");
-    let stored = || json(409, r#"{"type":"/problems/hold-shipped","final":true}"#);
-    for (is_key_private, steps, finals, is_refused) in [
-        (true, vec![shipped()], vec![false], true),
-        (true, vec![Step::Break, shipped(), stored()], vec![false, false, true], true),
-        (false, vec![stored()], vec![true], true),
-        (false, vec![problem(403, "forbidden")], vec![true], false),
-    ] {
-        let server = Scripted::start(steps);
-        let mut change = OrderChange::default().with_line("x", Selection::any(1));
-        change.is_key_private = is_key_private;
+async fn change_is_refused_only_for_good() {
+    let stored = json(409, r#"{"type":"/problems/hold-shipped","final":true}"#);
+    for (step, is_refused) in [(stored, true), (problem(403, "forbidden"), false)] {
+        let server = Scripted::start(vec![step]);
+        let change = OrderChange::default().with_line("x", Selection::any(1));
         let client = client_of(&[server.url()]);
         let error = client.change_order("h", &change, "k", now() + SECONDS).await.err();
         assert_eq!(matches!(error, Some(CallError::Refused(_))), is_refused, "{error:?}");
         assert_eq!(matches!(error, Some(CallError::Unknown { .. })), !is_refused, "{error:?}");
-        assert_eq!(Vec::from_iter(server.got().iter().map(|it| it.body.contains("final"))), finals);
+        assert_eq!(Vec::from_iter(server.got().iter().map(|it| it.body.contains("final"))), [true]);
     }
 }

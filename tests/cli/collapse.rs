@@ -95,7 +95,7 @@ fn edit_change_and_exchange_keep_the_buyers_region() {
         run(url, "order place --buyer ann --reference o --region us --line x=1", 0);
         let edited = run(url, "order edit o --line x=2 --line sock=1", 0);
         assert_eq!([0, 1].map(|at| &edited["lines"][at]["region"]), ["us", "default"]);
-        run(url, "order confirm o", 0);
+        run(url, &format!("order confirm {}", edited["id"].as_str().expect("an id")), 0);
         for line in [
             "order change o --line x=1",
             "order change o --from x=1",

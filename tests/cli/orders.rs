@@ -72,7 +72,7 @@ fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
     let order = shop.order(edit);
     assert_eq!((id(&shop.order(edit)), &order["replaces"]), (id(&order), &first["id"]));
     shop.says(&format!("order confirm {}", id(&first)), 1, &[id(&order)]);
-    shop.order("confirm o7 --reference pay");
+    shop.order(&format!("confirm {} --reference pay", id(&order)));
     shop.says("order edit o7 --line L=1", 1, &["order change"]);
     shop.order("ship pay");
     shop.says("order return o7", 1, &["--after-shipment"]);
@@ -103,7 +103,7 @@ fn number_passes_over_an_order_whose_units_were_all_exchanged() {
     let shop = ShirtShop::open("--shards=1");
     let old = shop.order("place --buyer ann --reference 7 --line M=2 --region eu");
     shop.order("confirm 7 --reference pay");
-    shop.says("order confirm 7 --reference again", 0, &["paid twice"]);
+    shop.says("order confirm 7 --reference again", 1, &["paid-twice", "Refund"]);
     let new = shop.order("exchange 7 --return M=2 --line L=2");
     shop.says(&format!("order ship {}", id(&old)), 1, &["nothing to ship"]);
     assert_eq!(id(&shop.order("ship 7")), id(&new));

@@ -71,9 +71,12 @@ fn list_of_unshipped_sales_passes_empty_pages_and_shows_the_units_left() {
 
 #[test]
 fn status_fails_for_a_cluster_that_awaits_its_migration() {
-    for (active, code) in [(10, 3), (11, 0)] {
-        let view = json!({"cluster_id": "c", "node": 1, "schema": {"active": active},
-            "shards": [{"shard": 0, "leader": 1}]});
+    let alert = json!({"severity": "broken", "kind": "awaits-upgrade", "what": "node 1 waits",
+        "act": "holdfast cluster upgrade"});
+    // A node of 0.1.1 sells under any version, and reports no such alert.
+    for (alerts, code) in [(json!([alert]), 3), (json!([]), 0)] {
+        let view = json!({"cluster_id": "c", "node": 1, "schema": {"active": 10},
+            "shards": [{"shard": 0, "leader": 1}], "troubles": alerts});
         let server = Scripted::start((0..4).map(|_| node_view(&view.to_string())).collect());
         let status = text(&server.url(), "status", code);
         assert_eq!(status.contains("holdfast cluster upgrade"), code == 3, "{status}");

@@ -199,7 +199,8 @@ fn sold_out_item_lets_a_buyer_change_a_hold_or_pass_units_on() {
     run(&url, "item create gig --total 4", 0);
     let sold = sell(&url, "gig --quantity 2 --buyer bob");
     let held = place(&url, "gig --quantity 2 --buyer ann");
-    let passed = run(&url, &format!("hold place gig --buyer cy --returns {sold}=2"), 0);
+    let passed =
+        run(&url, &format!("hold place gig --buyer cy --returns {sold}=2 --no-confirm"), 0);
     assert_eq!((&passed["quantity"], &passed["replaces"]), (&json!(2), &json!(sold)));
     let fewer = sell(&url, &format!("gig --buyer ann --replaces {held}"));
     assert_eq!(row(&text(&url, &format!("hold show {fewer}"), 0), "replaces"), ["replaces", &held]);
@@ -207,7 +208,11 @@ fn sold_out_item_lets_a_buyer_change_a_hold_or_pass_units_on() {
     for (flag, code, advice) in [
         (format!("--replaces {fewer}"), 1, "use --returns"),
         (format!("--replaces {held}"), 1, "has ended"),
-        (format!("--returns {}=1", passed["id"].as_str().expect("an id")), 1, "use --replaces"),
+        (
+            format!("--confirm --returns {}=1", passed["id"].as_str().expect("an id")),
+            1,
+            "use --replaces",
+        ),
         (format!("--returns {fewer}"), 2, "must look like hld_...=1"),
         (format!("--replaces {held} --wait 1h"), 2, "cannot be used with"),
     ] {
@@ -225,7 +230,7 @@ fn sold_seat_is_exchanged_by_name() {
     std::fs::write(&file, plan.to_string()).expect("it is written");
     run(&url, &format!("item sections hall --file {}", file.path().display()), 0);
     let sold = sell(&url, "hall --unit a.1.1 --unit a.1.2");
-    place(&url, &format!("hall --unit a.1.4 --returns {sold}=a.1.2"));
+    place(&url, &format!("hall --unit a.1.4 --returns {sold}=a.1.2 --no-confirm"));
     assert_eq!(run(&url, &format!("hold get {sold}"), 0)["units"], json!(["a.1.1"]));
 }
 

@@ -111,16 +111,16 @@ fn an_item_lives_and_ends_through_the_verbs() {
 }
 
 #[test]
-fn limit_without_a_required_buyer_warns_and_item_set_keeps_the_rule() {
+fn limit_needs_a_buyer_and_item_set_keeps_the_rule() {
     let url = shop();
-    let warns = |line| String::from_utf8_lossy(&holdfast(&url, line).stderr).contains("warning");
-    assert!(warns("item create x --total 3 --limit-per-buyer 2"));
+    json(&url, "item create x --total 3 --limit-per-buyer 2", 0);
+    assert_eq!(json(&url, "hold place x", 1)["problem"]["reason"], "buyer");
     json(&url, "item create x --total 3 --buyer-required", 1);
     json(&url, "item set --buyer-required x", 0);
-    assert!(!warns("item set x --limit-per-buyer 1"));
+    json(&url, "item set x --limit-per-buyer 1", 0);
     assert_eq!(json(&url, "hold place x", 1)["problem"]["errors"][0]["field"], "buyer");
     json(&url, "item set x --buyer-required=false", 0);
-    json(&url, "hold place x", 0);
+    assert_eq!(json(&url, "hold place x", 1)["problem"]["reason"], "buyer");
 }
 
 #[test]

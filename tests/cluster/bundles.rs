@@ -213,7 +213,9 @@ async fn definitions_and_unfit_parts_are_refused_by_name() {
     assert_eq!((seated.status, seated.text_of("item")), (422, "hall"), "{seated:?}");
 
     let first = place(&fleet, 1, "weekend", "k", buying("ann", 1)).await.body;
-    let changed = put(&fleet, "weekend", json!({"includes": [{"item": "shirt"}]})).await;
+    let changed =
+        put(&fleet, "weekend", json!({"includes": [{"item": "shirt"}], "sold_keep_parts": true}))
+            .await;
     assert_eq!(changed.body["includes"], json!([{"item": "shirt", "quantity": 1}]), "{changed:?}");
     let events = fleet.read(1, "/v1/events?item=weekend&type=item.changed").await.body;
     assert_eq!(events["events"][1]["data"]["definition"]["includes"], changed.body["includes"]);
@@ -222,7 +224,8 @@ async fn definitions_and_unfit_parts_are_refused_by_name() {
     assert_eq!((gone.status, gone.text_of("item")), (404, "shirt"), "{gone:?}");
     assert_eq!(offer(&fleet).await, json!([[0, "sold-out", "shirt"], false]));
     for includes in [json!([{"item": "shirt", "quantity": 2}]), json!([])] {
-        assert_eq!(put(&fleet, "weekend", json!({"includes": includes})).await.status, 200);
+        let changed = json!({"includes": includes, "sold_keep_parts": true});
+        assert_eq!(put(&fleet, "weekend", changed).await.status, 200);
         let again = place(&fleet, 1, "weekend", "k", buying("ann", 1)).await;
         assert_eq!(each(&again.body, "id"), each(&first, "id"), "{again:?}");
     }

@@ -52,7 +52,7 @@ async fn one_of_many_successors_wins(fleet: &Fleet, follower: usize) -> Value {
 
 async fn tickets_are_passed_on_in_order(fleet: &Fleet, follower: usize, sold: &Value) {
     let pass = |n: usize| {
-        json!({"op": "place", "item": "gig", "key": "k", "quantity": 1,
+        json!({"op": "place", "item": "gig", "key": "k", "quantity": 1, "confirm": false,
             "buyer": format!("friend-{n}"), "returns": {"hold": sold, "quantity": 1}})
     };
     let results = fleet.place_batch(follower, &Vec::from_iter((0..7).map(pass))).await;
@@ -108,7 +108,8 @@ async fn hold_of_another_item_or_tenant_is_refused(fleet: &Fleet, follower: usiz
         fleet.put_units(item, 1).await;
         shards.push(fleet.shard_of(item).await);
         let old = hold(fleet, 1, item, "k", one.clone()).await;
-        let refused = place(fleet, follower, "gig", "k", json!({"quantity": 1, "replaces": old}));
+        let edit = json!({"quantity": 1, "buyer": "ann", "replaces": old});
+        let refused = place(fleet, follower, "gig", "k", edit);
         assert_eq!(refused.await.text_of("reason"), "other-item");
         let foreign = of_mall(&place_line("gig"));
         foreign.json(json!({"quantity": 1, "replaces": old})).gets(404, fleet, follower).await;

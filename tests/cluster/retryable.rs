@@ -72,8 +72,9 @@ async fn seats(fleet: &Fleet) {
 
 async fn limits_and_floors(fleet: &Fleet) {
     fleet.put_item("hall", &json!({"limit_per_buyer": 2})).await;
-    check(fleet, "hall", json!({"units": ["s.B.1", "s.B.3"]}), "units-taken", true).await;
-    check(fleet, "hall", json!({"units": ["s.B.1", "s.B.3", "s.B.4"]}), "units-taken", false).await;
+    let seats = |units: &[&str]| json!({"buyer": "new", "units": units});
+    check(fleet, "hall", seats(&["s.B.1", "s.B.3"]), "units-taken", true).await;
+    check(fleet, "hall", seats(&["s.B.1", "s.B.3", "s.B.4"]), "units-taken", false).await;
 
     let early = json!({"total": 2, "sale": {"opens_at": "2200-01-01T00:00:00Z"}});
     fleet.put_item("early", &early).await;

@@ -188,7 +188,8 @@ async fn item_has_sections_or_a_waiting_list_but_never_both() {
     assert_eq!(gets(409, place("k", wait.clone())).await.slug(), "units-are-named");
     let waiter = gets(202, call(&place_line("other")).key("k").json(wait)).await;
     gets(200, finish(&waiter.body, "release", json!({}))).await;
-    gets(200, call("PUT /v1/items/other").json(json!({}))).await;
+    let without_list = json!({"limit_per_buyer": null, "waiting": null});
+    gets(200, call("PUT /v1/items/other").json(without_list)).await;
     gets(422, add_section()).await;
 }
 

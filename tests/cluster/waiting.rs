@@ -56,7 +56,7 @@ async fn hold_waits_is_shown_as_waiting_and_gets_the_released_units() {
     for (node, verb) in (1..).zip(["/confirm", "/extend", "/return"]) {
         let early = fleet.insist(node, &path_of(&bob, verb), "c", &json!({})).await;
         assert_eq!((early.status, early.slug()), (409, "hold-waiting"));
-        let late = fleet.place(node, "lamp", "k", &json!({"quantity": 1})).await;
+        let late = fleet.place(node, "lamp", "k", &json!({"buyer": "late", "quantity": 1})).await;
         assert_eq!((late.slug(), late.number_of("waiting")), ("sold-out", 3));
     }
     for (filter, count) in [("waiting", 2), ("held", 1), ("waiting&buyer=bob", 1)] {
@@ -150,8 +150,9 @@ async fn invalid_lists_and_waits_are_refused_by_field() {
     check(fleet.place(1, "lamp", "k", &wait("ann", 1)).await, "wait_ms");
     let full = json!({"k": "v".repeat(4_095)});
     fleet.put_item("lamp", &json!({"limit_per_buyer": 500, "waiting": {}, "metadata": full})).await;
+    let nameless = fleet.place(1, "lamp", "k", &json!({"quantity": 1, "wait_ms": 5})).await;
+    assert_eq!((nameless.status, nameless.text_of("field")), (428, "buyer"));
     for (body, field) in [
-        (json!({"quantity": 1, "wait_ms": 5}), "buyer"),
         (json!({"quantity": 1, "buyer": "ann", "wait_ms": 0}), "wait_ms"),
         (json!({"quantity": 1, "buyer": "ann", "wait_ms": 86_400_001}), "wait_ms"),
         (wait("ann", 6), "quantity"),

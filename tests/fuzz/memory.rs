@@ -27,7 +27,14 @@ fn name(number: usize) -> ItemName {
 fn define(number: usize) -> Command {
     let definition = Definition { limit_per_buyer: Some(4), ..Definition::default() };
     let (name, regions) = (name(number), BTreeMap::new());
-    Command::Define(Define { name, total: Some(100), regions, definition, if_revision: None })
+    Command::Define(Define {
+        name,
+        total: Some(100),
+        regions,
+        definition,
+        if_revision: None,
+        ..Define::default()
+    })
 }
 
 /// Places four holds on each item.

@@ -146,13 +146,13 @@ async fn every_call_after_the_sale_has_one_effect_when_it_is_repeated_a_day_late
 async fn item_remembers_its_sales_for_as_long_as_it_was_told() {
     let (counter, kept) = (Counter::open(false).await, json!({"sold_retention_ms": 400 * DAY_MS}));
     let sale = counter.buy("mug", 2, &[]).await;
-    counter.put("mug", kept.clone()).await;
+    counter.put("mug", json!({"sold_retention_ms": 400 * DAY_MS, "limit_per_buyer": 6})).await;
     has(&counter.put("mug", json!({"limit_per_buyer": 2})).await, kept);
     counter.shop.backend.pass(399 * DAY_MS);
     let another = json!({"buyer": "ann", "quantity": 1});
     is_problem(&counter.send("place", &json!("mug"), "2", another).await, "buyer-limit");
     has(&counter.send("return", &sale, "r", json!({"quantity": 1})).await, json!({"sold": 1}));
-    let removed = counter.put("mug", json!({"sold_retention_ms": 0})).await;
+    let removed = counter.put("mug", json!({"sold_retention_ms": 0, "limit_per_buyer": 2})).await;
     has(&removed, json!({"sold_retention_ms": null}));
     is_problem(&counter.send("return", &sale, "r2", json!({})).await, "not-found");
     let too_long = json!({"sold_retention_ms": 3_661 * DAY_MS}).to_string();
@@ -341,7 +341,8 @@ async fn part_comes_back_alone_once_its_bundle_is_forgotten() {
     for (item, lines) in [("set", &[][..]), ("bag", &[("set", 2)])] {
         for counter in Counter::at_both_doors().await {
             for item in ["mug", "bag"] {
-                counter.put(item, json!({"sold_retention_ms": 400 * DAY_MS})).await;
+                let kept = json!({"sold_retention_ms": 400 * DAY_MS, "limit_per_buyer": null});
+                counter.put(item, kept).await;
             }
             let part = &counter.buy(item, 2, lines).await["lines"][lines.len()];
             counter.send("ship", part, "-", json!({"shipped": 1})).await;

@@ -347,7 +347,7 @@ async fn a_definition_is_read_back_as_it_was_written() {
     assert_eq!(item["sale"]["closes_at"], "2026-05-02T10:00:00.500Z");
     assert_eq!(item["regions"]["default"]["quota"], 7);
     assert_eq!(item["layout"]["buckets"][0]["id"], 0);
-    let early = shop.place("shirt", "k", r#"{"quantity":1}"#).await;
+    let early = shop.place("shirt", "k", r#"{"quantity":1,"buyer":"ann"}"#).await;
     assert_eq!(early.slug(), "sale-not-open");
     assert_eq!(early.json()["opens_at"], "2026-05-01T10:00:00.000Z");
     assert_eq!(shop.get("/v1/items/shirt/availability").await.json()["state"], "scheduled");

@@ -35,7 +35,7 @@ async fn buyer_required_refuses_a_placement_without_a_buyer_and_names_the_field(
     assert_eq!(refused.status, 422);
     assert_eq!(refused.json()["errors"][0]["field"], "buyer");
     shop.placed("gig", "a", r#"{"quantity":2,"buyer":"ann"}"#).await;
-    shop.put("gig", r#"{"limit_per_buyer":2}"#).await;
+    shop.put("gig", r#"{"limit_per_buyer":null,"buyer_required":false}"#).await;
     shop.placed("gig", "a", r#"{"quantity":2}"#).await;
 }
 

@@ -4,12 +4,20 @@ use serde_json::{Value, json};
 
 use crate::backend::{JSON, Read, Shop};
 
+/// These tests only hold their exchanges.
+fn unconfirmed(mut body: Value) -> Value {
+    if body["returns"].is_object() {
+        body["confirm"] = json!(false);
+    }
+    body
+}
+
 async fn place(shop: &Shop, key: &str, body: Value) -> Read {
-    shop.place("gig", key, &body.to_string()).await
+    shop.place("gig", key, &unconfirmed(body).to_string()).await
 }
 
 async fn hold(shop: &Shop, key: &str, body: Value) -> String {
-    shop.placed("gig", key, &body.to_string()).await
+    shop.placed("gig", key, &unconfirmed(body).to_string()).await
 }
 
 async fn buy(shop: &Shop, key: &str, body: Value) -> String {
@@ -25,7 +33,8 @@ async fn seats_of(shop: &Shop, id: &str) -> Value {
 }
 
 /// Sends a placement alone and in a batch, and returns the problem that both get.
-async fn refused(shop: &Shop, mut body: Value) -> Value {
+async fn refused(shop: &Shop, body: Value) -> Value {
+    let mut body = unconfirmed(body);
     let single = place(shop, "refused", body.clone()).await;
     single.slug();
     (body["op"], body["item"], body["key"]) = ("place".into(), "gig".into(), "refused".into());
@@ -42,10 +51,10 @@ async fn put_section(shop: &Shop, body: Value) {
     assert!(shop.call("PUT", path, &headers, body.to_string()).await.status.is_success());
 }
 
-/// Opens with the seats `s.1` to `s.6`, and a limit of two for each buyer.
+/// Opens with the seats `s.1` to `s.6`.
 async fn hall(resale: bool) -> Shop {
     let shop = Shop::new();
-    assert_eq!(shop.put("gig", r#"{"total": 0, "limit_per_buyer": 2}"#).await.status, 201);
+    assert_eq!(shop.put("gig", r#"{"total": 0}"#).await.status, 201);
     put_section(&shop, json!({"resale": resale, "rows": [{"numbers": [1, 6]}]})).await;
     shop
 }
@@ -175,6 +184,7 @@ async fn shortage_is_retryable_if_the_difference_can_come_back() {
 #[tokio::test]
 async fn buyer_at_the_limit_moves_to_other_seats_or_keeps_all() {
     let shop = hall(true).await;
+    shop.put("gig", r#"{"limit_per_buyer": 2}"#).await;
     let old = hold(&shop, "a", json!({"buyer": "ann", "units": ["s.1", "s.2"]})).await;
     hold(&shop, "b", json!({"buyer": "bob", "units": ["s.4"]})).await;
     let moving = |units: Value| json!({"buyer": "ann", "units": units, "replaces": old});

@@ -110,6 +110,7 @@ impl SpreadShop {
             spread.define.regions.insert(region.into(), plan);
             spread.shards.insert(region.into(), shards);
         }
+        spread.define.drops = vec![ItemRule::Limit];
         let define = Define { name: named(item), total: Some(TOTAL), definition, ..spread.define };
         Command::DefineSpread(DefineSpread { define, ..spread })
     }

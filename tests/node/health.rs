@@ -140,6 +140,7 @@ impl Cluster {
             regions: BTreeMap::new(),
             definition,
             if_revision: None,
+            ..Define::default()
         });
         let answer = self.answer(0, define).await;
         assert!(matches!(answer, Answer::Item { .. }), "{answer:?}");

@@ -123,6 +123,7 @@ async fn define(handle: &NodeHandle, item: &str) {
         regions: BTreeMap::new(),
         definition,
         if_revision: None,
+        ..Define::default()
     });
     eventually("an answer", async || {
         let deadline = holdfast_server::runtime::now() + Duration::from_secs(5);

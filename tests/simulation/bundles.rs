@@ -110,6 +110,7 @@ fn definition(item: &str, total: u64, each: [u64; 2], buckets: u16) -> Ask {
         let part =
             |((day, _), quantity): (&(&str, u64), u64)| json!({"item": day, "quantity": quantity});
         body["includes"] = parts.map(part).collect();
+        body["sold_keep_parts"] = json!(true);
     }
     Ask::put(format!("/v1/items/{item}"), body)
 }

@@ -314,6 +314,7 @@ impl<'a> ChangeSale<'a> {
             HALL => json!({"hold": old.id, "units": units}),
             _ => json!({"hold": old.id, "quantity": count}),
         };
+        body["confirm"] = json!(false);
         self.chains
             .lock()
             .requests

@@ -104,6 +104,7 @@ fn define(item: &str, total: u64) -> Command {
             ..Definition::default()
         },
         if_revision: None,
+        ..Define::default()
     })
 }
 

@@ -247,8 +247,14 @@ fn placement_body(input: &Value) -> Json {
         ("ttl_ms", json!(input.ttl_ms)),
         ("replaces", json!(input.replaces)),
         ("returns", returns(input)),
+        ("confirm", confirm(input)),
     ]));
     Json::Object(body)
+}
+
+/// Returns the member `confirm`, which an exchange needs, or null.
+fn confirm(input: &Value) -> Json {
+    json!(input.returns.as_ref().map(|_| input.confirm == Some(true)))
 }
 
 /// Returns the member `returns` of a placement, or null.

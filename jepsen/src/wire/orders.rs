@@ -24,7 +24,7 @@ pub(super) fn placement(path: &str, input: &Value) -> Request {
         ("ttl_ms", json!(input.ttl_ms)),
         ("replaces", json!(input.replaces)),
         ("returns", returns(input)),
-        ("confirm", json!(input.confirm)),
+        ("confirm", super::confirm(input)),
         ("pay_within_ms", json!(input.pay_within_ms)),
         ("reacquire", json!(input.reacquire)),
     ]);
@@ -44,7 +44,7 @@ pub(super) fn change(path: String, input: &Value) -> Request {
     let body = present([
         ("returns", json!(input.taken_back)),
         ("lines", input.lines.iter().flatten().map(line).collect()),
-        ("final", json!(input.is_final)),
+        ("final", json!(input.is_final == Some(true))),
     ]);
     post(path, input.key.clone(), Json::Object(body))
 }

@@ -69,6 +69,9 @@ pub(crate) struct PlaceArgs {
     /// With --returns: sell the new hold in the same step, so that it cannot expire.
     #[arg(long, requires = "returns", conflicts_with_all = NO_EXCHANGE)]
     confirm: bool,
+    /// With --returns: only hold the units, which go on sale if the hold expires.
+    #[arg(long, requires = "returns", conflicts_with = "confirm")]
+    no_confirm: bool,
     /// With --returns: take back shipped units instead of unshipped ones.
     #[arg(long, requires = "returns", conflicts_with_all = NO_EXCHANGE)]
     after_shipment: bool,
@@ -128,7 +131,12 @@ impl PlaceArgs {
         order.lines = self.lines;
         order.replaces = self.replaces;
         order.returns = self.returns;
-        order.confirm = self.confirm;
+        order.confirm = order.returns.is_some().then_some(self.confirm);
+        if order.returns.is_some() && !self.confirm && !self.no_confirm {
+            let cause = "--returns needs --confirm to sell the new hold at once, or --no-confirm \
+                         to hold it for a payment. Its units go on sale if it expires";
+            return Err(CliError::Usage(cause.to_owned()));
+        }
         if let Some(sold) = &mut order.returns {
             sold.after_shipment = self.after_shipment;
             sold.restock = !self.no_restock;

@@ -72,7 +72,6 @@ impl CreateArgs {
         body.extend((!regions.is_empty()).then(|| ("regions".to_owned(), regions.into())));
         self.rules.write_into(&mut body);
         let created = create(client, console, &self.item, body.into()).await?;
-        self.rules.warn_of_open_limit(&created, console);
         Box::pin(self.rules.warn_of_orders(client, &created, console)).await;
         Box::pin(super::part_regions::warn_of_item(client, &created, console)).await;
         Ok(created)

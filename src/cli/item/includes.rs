@@ -16,6 +16,10 @@ pub(super) struct IncludesArgs {
     /// Remove the item's list of included items.
     #[arg(long, conflicts_with = "includes")]
     no_includes: bool,
+    /// Change the list although bundles are held or sold. Such bundles keep their old parts, and
+    /// take no units of the new ones.
+    #[arg(long)]
+    sold_keep_parts: bool,
 }
 
 /// Parses `item` or `item=quantity`. A name with `=` needs its quantity.
@@ -35,6 +39,9 @@ impl IncludesArgs {
             definition.insert("includes".to_owned(), json!([]));
         } else if !self.includes.is_empty() {
             definition.insert("includes".to_owned(), json!(self.includes));
+        }
+        if self.sold_keep_parts {
+            definition.insert("sold_keep_parts".to_owned(), json!(true));
         }
     }
 }

@@ -52,14 +52,14 @@ pub(super) enum ItemVerb {
     /// After the sale, `item collapse` makes the item sell from one bucket.
     #[command(after_help = "Examples:
   holdfast item create ticket-1 --total 100
-  holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required --ttl-ms 600000
+  holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --ttl-ms 600000
   holdfast item create ticket-1 --total 10000 --buckets 4
   holdfast item create ticket-1 --total 100 --region eu=60:10:2 --region us=40:15:2
   holdfast item create weekend --total 1000 --includes saturday --includes sunday")]
     Create(Box<create::CreateArgs>),
     /// Change the given rules of an item and keep the others.
     #[command(after_help = "Example:
-  holdfast item set ticket-1 --limit-per-buyer 4 --buyer-required")]
+  holdfast item set ticket-1 --limit-per-buyer 4")]
     Set {
         /// The item's id.
         item: String,
@@ -337,7 +337,6 @@ impl ItemVerb {
             }
             ItemVerb::Set { item, total: None, rules } => {
                 let changed = set(&client, &item, &rules).await?;
-                rules.warn_of_open_limit(&changed, console);
                 Box::pin(rules.warn_of_orders(&client, &changed, console)).await;
                 Box::pin(part_regions::warn_of_item(&client, &changed, console)).await;
                 changed

@@ -29,11 +29,10 @@ pub(crate) struct RuleArgs {
     /// order with the item, unless `order rules --hold-for-payment` allows more during a payment.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_lifetime_ms: Option<u64>,
-    /// Maximum units held or sold per buyer and region. Holds without a buyer are not counted: add
-    /// --buyer-required to refuse them.
+    /// Maximum units held or sold per buyer and region. Each hold then needs a buyer.
     #[arg(long, value_name = "UNITS", value_parser = quantity)]
     limit_per_buyer: Option<u64>,
-    /// Refuse holds that name no buyer; --buyer-required=false allows them again.
+    /// Refuse holds that name no buyer, also without a limit; --buyer-required=false ends that.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
     buyer_required: Option<bool>,
@@ -165,19 +164,6 @@ impl RuleArgs {
                 span(lifetime_ms),
                 shell_quote(item["item"].as_str().unwrap_or("ITEM"))
             ));
-        }
-    }
-
-    /// Warns if these rules set a limit that holds without a buyer can bypass.
-    pub(super) fn warn_of_open_limit(&self, item: &Value, console: Console) {
-        let is_decided = self.buyer_required.is_some()
-            || item["buyer_required"] == true
-            || item["draw"].is_object();
-        if self.limit_per_buyer.is_some() && !is_decided {
-            console.message(
-                "warning: holds without a buyer bypass --limit-per-buyer. To refuse them, run \
-                 `holdfast item set` with --buyer-required",
-            );
         }
     }
 }

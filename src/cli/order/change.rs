@@ -62,7 +62,6 @@ impl ChangeOrderArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut change = OrderChange::default();
         change.returns = self.returns;
-        change.is_key_private = self.order.key.key.is_none();
         for units in &mut change.returns {
             units.after_shipment |= self.after_shipment;
             units.restock &= !self.no_restock;

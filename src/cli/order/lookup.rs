@@ -100,6 +100,23 @@ impl OrderArg {
         self.choose(&self.orders(client).await?, stage).cloned()
     }
 
+    /// Returns the order that a payment is for. A number does not say which of its versions was
+    /// priced, so it confirms only an order that has no other.
+    pub(super) async fn to_confirm(&self, client: &Client) -> Result<Reservation, CliError> {
+        let found = self.orders(client).await?;
+        let order = self.choose(&found, OrderStage::Any)?;
+        let is_unpaid = matches!(order.state, ReservationState::Held | ReservationState::Expired);
+        if is_unpaid && found.len() > 1 {
+            let cause = format!(
+                "{:?} has several versions, and the payment may be for an earlier one. Nothing was \
+                 sold. Confirm the id of the version that was paid for",
+                self.order
+            );
+            return Err(refusal(&cause, order_table(found.iter())));
+        }
+        Ok(order.clone())
+    }
+
     /// Returns one order and its exchanges for the same buyer, oldest first. An id means one order.
     pub(super) async fn with_exchanges(
         &self,

@@ -75,7 +75,7 @@ After --unshipped, give `holdfast order ship` each order's id, line_count and un
         #[command(flatten)]
         order: KeyedOrderArgs,
     },
-    /// Sell all lines of an order.
+    /// Sell all lines of an order. An order that was edited needs its id.
     #[command(after_help = "Examples:
   holdfast order confirm o7 --reference pay-81
   holdfast order confirm o7 --reacquire        # even after expiry, if stock remains")]
@@ -175,7 +175,10 @@ impl OrderVerb {
                 let mut options = ConfirmOptions::default();
                 options.reacquire = reacquire;
                 options.reference = reference;
-                change(order, Step::Confirm(options)).await
+                let id = order.named.to_confirm(client).await?.id;
+                HoldArgs { id, key: order.key }
+                    .change(client, console, Step::Confirm(options))
+                    .await
             }
             OrderVerb::Release { reason, order } => change(order, Step::Release { reason }).await,
             OrderVerb::Ship(ship) => Box::pin(ship.run(client, console)).await,

@@ -194,7 +194,7 @@ impl ExchangeArgs {
         sold.restock = !self.no_restock;
         let mut order = self.new.order_of(buyer);
         order.returns = Some(sold);
-        order.confirm = !self.no_confirm;
+        order.confirm = Some(!self.no_confirm);
         keep_regions(client, std::slice::from_ref(old), &mut order.lines).await?;
         // The line lacks a number that its order got with the confirm.
         let whole = found.iter().find(|hold| old.cart.as_ref() == Some(&hold.id));

@@ -23,6 +23,7 @@
 //! | 9 | counts of exchanged units, notes of erased lines, parcels with lines that never ship |
 //! | 10 | local regions, moved quotas, protected deliveries, counts of a collapsed item's sales |
 //! | 11 | counts of local regions, regions in joint adjustments |
+//! | 12 | refusals that name a choice, refused changes as voids, pauses that a close keeps |
 
 use std::fmt;
 
@@ -38,7 +39,7 @@ impl SchemaVersion {
     /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(11);
+    pub const NEWEST: SchemaVersion = SchemaVersion(12);
     /// The oldest under whose rules a node serves callers. It only replays and upgrades older data.
     pub const OLDEST_SERVED: SchemaVersion = SchemaVersion(11);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.

@@ -1,23 +1,24 @@
 //! Changes a paid order. `shop/order/change.rs` has the effect, and this file the receipt.
 //!
 //! A plain refusal stores nothing, so an earlier attempt with the same key may still act after it.
-//! A *final* change stores its refusal. The receipt has no room for the cause, so a repeat shows
-//! the present one.
+//! A *final* change stores its refusal as a void in the book, so any number of refusals leaves the
+//! order its room for changes. The void has no cause, so a repeat shows the present one.
 //!
 //! A line at a dry bucket that has no pool must borrow first. Its refusal is stored only once the
 //! node repeats the change with the finding that no other bucket can help.
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::prelude::*;
 use crate::format::page::tagged::is_default;
 use crate::format::page::value;
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::order_parts::RefusedChange;
 use crate::holds::record::unit_ids::UnitIds;
 use crate::holds::record::{HoldOperation, OperationReceipt};
 use crate::shop::cart::WholeLine;
 use crate::shop::order::change::{OrderChangePlan, SECOND_ORDER};
-use crate::shop::order::typed::HoldKind;
+use crate::shop::order::typed::{HoldKind, OrderRef};
 use crate::shop::order::{Carried, ORDER_LINES_MAX};
 
 /// Returns units of an order's lines and appends further lines: all of it, or nothing.
@@ -125,11 +126,7 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
                 ledger.change_order(change, *plan, receipt)
             }
             Ok(ChangeVerdict::Ends { why, receipt }) => {
-                if let Some(book) = ledger.buckets.get_mut(&at.bucket) {
-                    book.update(at.slot, at.sequence, None, &mut ledger.context, |record| {
-                        record.remember_change(receipt)
-                    });
-                }
+                change.store_refusal(receipt, ledger);
                 Answer::Refused(Refusal::Final { why })
             }
             Err(answer) => *answer,
@@ -184,13 +181,12 @@ impl ChangeOrder {
                 return answer_now(Answer::Hold { hold, replayed: true });
             }
             check_retry(ledger.operation_conflict(acts.arguments, known, &head.record))?;
-            // The key's refusal is stored, but not its cause: show the present one, if any.
-            let cause = match ledger.plan_change(order, self) {
-                Ok(_) => None,
-                Err(answer) if answer.lacks_facts() => return Err(answer),
-                Err(answer) => lasting(&answer),
-            };
-            return refuse(Refusal::Final { why: cause.unwrap_or(Box::new(Refusal::KeyVoided)) });
+            return self.repeat_refusal(order, ledger);
+        }
+        if ledger.follows(Rule::RefusedChangeIsVoid)
+            && ledger.hold_of_key(self.void_scope().borrowed())?.is_some()
+        {
+            return self.repeat_refusal(order, ledger);
         }
         if !head.record.has_room_for_change() {
             return self.never(&format!(
@@ -205,6 +201,45 @@ impl ChangeOrder {
                 Some(_) | None => Err(answer),
             },
         }
+    }
+
+    /// Returns the key in the book that a final refusal voids. Stored data has its form.
+    pub(crate) fn void_scope(&self) -> KeyScope {
+        let hash = xxh3_128(unquoted(&self.key).unwrap_or(&self.key).as_bytes());
+        KeyScope {
+            name: OrderBook::of(&self.tenant).owned(),
+            region: None,
+            buyer: None,
+            key: format!("holdfast-change-{}-{hash:032x}", self.order),
+        }
+    }
+
+    fn store_refusal(&self, receipt: OperationReceipt, ledger: &mut Ledger) {
+        if !ledger.follows(Rule::RefusedChangeIsVoid) {
+            let RecordAddress { bucket, slot, sequence } = self.order.address();
+            if let Some(book) = ledger.buckets.get_mut(&bucket) {
+                book.update(slot, sequence, None, &mut ledger.context, |record| {
+                    record.remember_change(receipt)
+                });
+            }
+            return;
+        }
+        let void = Void { scope: self.void_scope() };
+        Void::execute(&void, ledger);
+        if let Ok(Some(stored)) = ledger.hold_of_key(void.scope.borrowed()) {
+            let parts = stored.record.parts.with(&RefusedChange(self.order));
+            ledger.set_parts(stored.address(), Some(&parts));
+        }
+    }
+
+    /// Answers a key whose refusal is stored, with the present cause if there is one.
+    fn repeat_refusal<T>(&self, order: OrderRef<'_>, ledger: &Ledger) -> Checked<T> {
+        let cause = match ledger.plan_change(order, self) {
+            Ok(_) => None,
+            Err(answer) if answer.lacks_facts() => return Err(answer),
+            Err(answer) => lasting(&answer),
+        };
+        refuse(Refusal::Final { why: cause.unwrap_or(Box::new(Refusal::KeyVoided)) })
     }
 
     /// Returns whether a line is refused for units that another bucket may have.

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use crate::holds::hold::buyer_limit::check_buyer;
+use crate::holds::hold::paid::PAID_NOTE;
 use crate::holds::hold::transitions::{HoldEffect, HoldRef, Transition};
 use crate::holds::key::hashes::optional_text;
 use crate::holds::record::unit_ids::UnitIds;
@@ -86,6 +87,22 @@ impl Handler for Confirm {
 }
 
 impl Confirm {
+    /// Returns whether a confirm with another reference has sold the hold.
+    fn is_second_payment(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> bool {
+        let record = &hold.record;
+        let (Some(first), Some(second)) = (record.note, self.reference.as_deref()) else {
+            return false;
+        };
+        if record.confirmed == 0 || first == second {
+            return false;
+        }
+        // A restore may have sold an older hold, with a note that names no payment.
+        let may_be_recorded = record.is_recorded_sale()
+            || self.key == PAID_NOTE
+            || ledger.recovered_at().is_some_and(|at| record.placed_at <= at.0);
+        !may_be_recorded && ledger.follows(Rule::SecondPaymentIsRefused)
+    }
+
     /// Checks the command. `named` selects units by their bits in the hold's list.
     fn plan(confirm: &Self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
         if let Some(quantity) = confirm.quantity {
@@ -104,6 +121,9 @@ impl Confirm {
             ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, arguments)?;
         let rule = "must be left out for an order, which is sold whole: edit it to sell less";
         require(hold.order().is_none() || confirm.quantity.is_none(), "quantity", rule)?;
+        if confirm.is_second_payment(&hold, ledger) {
+            return refuse(Refusal::PaidTwice { hold: ledger.view_of(&hold) });
+        }
         let record = hold.record;
         let status = record.status_at(ledger.context.now.0);
         let units = confirm.quantity.unwrap_or(record.quantity);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::prelude::*;
 use crate::events::MovementKind;
+use crate::format::page::tagged::is_default;
 use crate::holds::item::definition::{DEFAULT_REGION, StoredDefinition};
 use crate::holds::item::layout::{NewRegion, check_floor, extended, require_in};
 use crate::holds::item::lookup::first_bucket;
@@ -26,6 +27,12 @@ pub struct Define {
     pub definition: Definition,
     /// The expected revision, from `If-Match`.
     pub if_revision: Option<u64>,
+    /// The omitted rules that the caller means to end. With `if_revision`, that is all of them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drops: Vec<ItemRule>,
+    /// Whether `includes` may change while bundles are held or sold.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sold_keep_parts: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -38,7 +45,10 @@ impl Handler for Define {
     type Plan = DefinePlan;
 
     fn since(define: &Self) -> SchemaVersion {
-        define.definition.since()
+        // Only the tagged form has these fields. They matter under later rules alone, so an older
+        // build may ignore them.
+        let is_tagged = !define.drops.is_empty() || define.sold_keep_parts;
+        define.definition.since().max(SchemaVersion(if is_tagged { 6 } else { 1 }))
     }
 
     fn destination(define: &Self) -> Destination<'_> {
@@ -85,7 +95,19 @@ impl Define {
         *local_regions = local_regions.or(item.settings().local_regions);
         definition.settings.collapsed = item.is_collapsed();
         definition.settings.shares_shelf = item.settings().shares_shelf;
+        definition.settings.closed_in_pause = item.settings().closed_in_pause;
         definition
+    }
+
+    /// Returns a rule of the item that the request would end unasked.
+    fn lost_rule(&self, item: &StoredItem) -> Option<ItemRule> {
+        if self.if_revision.is_some() || self.name.stock_item().is_none() {
+            return None;
+        }
+        ItemRule::ALL.into_iter().find(|rule| {
+            let is_omitted = !rule.is_in(&self.definition) && !self.drops.contains(rule);
+            is_omitted && rule.is_in(&item.record.definition.terms)
+        })
     }
 
     /// Returns whether the request names no regions, or those of an item. After a collapse, the
@@ -156,6 +178,14 @@ impl Ledger {
         )?;
         let shards = record.layout.iter().map(|bucket| bucket.shard);
         self.check_local_regions(&define.definition.settings, "local_regions", shards)?;
+        if let Some(rule) = define.lost_rule(item)
+            && self.follows(Rule::OmittedRuleIsNotDropped)
+        {
+            return refuse(Refusal::Undecided(Choice::DroppedRule(rule)));
+        }
+        if !define.sold_keep_parts && self.changes_sold_parts(define, key, item) {
+            return refuse(Refusal::Undecided(Choice::SoldBundles));
+        }
         Ok(DefinePlan::Change(key))
     }
 

@@ -255,7 +255,7 @@ impl Ledger {
         }
     }
 
-    /// Checks the role, the lifetime and the buyer of a placement under an unused key.
+    /// Checks the role, lifetime, buyer and `confirm` of a placement under an unused key.
     #[inline]
     pub(crate) fn check_terms(
         &self,
@@ -269,7 +269,15 @@ impl Ledger {
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) && place.options.renews.is_none() {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
-        check_buyer(item, place.buyer)
+        check_buyer(item, place.buyer)?;
+        if place.buyer.is_none() && self.limit_needs_buyer(item) {
+            return refuse(Refusal::Undecided(Choice::Buyer));
+        }
+        let lacks_confirm = place.options.returns.as_ref().is_some_and(|it| it.lacks_confirm);
+        if lacks_confirm && self.follows(Rule::ExchangeNeedsConfirm) {
+            return refuse(Refusal::Undecided(Choice::Confirm));
+        }
+        Ok(())
     }
 
     /// Plans the units of a new hold that takes over none.

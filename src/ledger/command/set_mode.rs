@@ -1,6 +1,8 @@
 //! Pauses, resumes or closes an item.
 //!
-//! Closing is final. `Open` also ends a pause caused by a broken invariant, provided that the
+//! Closing is final, and allows nothing that a pause before it refused.
+//!
+//! `Open` also ends a pause caused by a broken invariant, provided that the
 //! invariant holds again; a closed item stays closed.
 
 use super::prelude::*;
@@ -62,7 +64,13 @@ impl Handler for SetMode {
         let reopens = plan.mode == Mode::Open
             && ledger.is_recovered()
             && ledger.follows(Rule::ReopeningIsRemembered);
+        let keeps_pause = plan.mode == Mode::Closed && ledger.follows(Rule::CloseKeepsPause);
         if let Some(item) = ledger.touch_item(plan.item) {
+            if keeps_pause && item.record.mode == Mode::Paused {
+                let mut definition = item.record.definition.to_definition();
+                definition.settings.closed_in_pause = true;
+                item.define(definition);
+            }
             item.record.is_reopened |= reopens;
             item.record.invariant_broken = plan.broken;
             item.record.mode = plan.mode;

@@ -332,7 +332,8 @@ impl Ledger {
             bucket: bucket.key,
             limit: item.rules.limit,
             buyer_required: item.record.definition.terms.buyer_required
-                || item.draw_rules().is_some(),
+                || item.draw_rules().is_some()
+                || self.limit_needs_buyer(item),
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),

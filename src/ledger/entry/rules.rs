@@ -196,6 +196,25 @@ rules! {
         /// recorded sales, even if those had taken its own units.
         RepeatedDeliveryPrecedesLostSales,
     }
+    since 12 {
+        /// Before, the return of an order gave back the lines that never ship, although the buyer
+        /// kept goods.
+        KeptGoodsKeepTheirVouchers,
+        /// Before, the stored refusal of a change took one of its order's receipts.
+        RefusedChangeIsVoid,
+        /// Before, an exchange without `confirm` was only held.
+        ExchangeNeedsConfirm,
+        /// Before, a confirm with the reference of another payment was a replay.
+        SecondPaymentIsRefused,
+        /// Before, each hold without a buyer had the whole limit to itself.
+        LimitNeedsBuyer,
+        /// Before, a definition dropped every rule that it omitted.
+        OmittedRuleIsNotDropped,
+        /// Before, `includes` could change unasked while bundles were held or sold.
+        SoldBundlesGuardTheirParts,
+        /// Before, closing a paused item allowed edits, exchanges and extensions again.
+        CloseKeepsPause,
+    }
 }
 
 impl Ledger {

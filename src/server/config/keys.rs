@@ -133,7 +133,7 @@ keys! {
         shard_threads: u16 = 0, integer(0, 256);
         /// The newest schema version that this node reads and writes, at least 11. A value below
         /// the default keeps a rollback possible: `holdfast cluster upgrade` goes no further.
-        schema_max: u16 = 11, integer(1, 11);
+        schema_max: u16 = 12, integer(1, 12);
         /// Whether the node starts on data from before schema version 11, as with `serve
         /// --migrate`. It then sells nothing until `holdfast cluster upgrade` has run.
         migrate: Switch = Switch::Off, ValueRule::OneOf(Switch::WORDS);

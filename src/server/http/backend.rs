@@ -116,14 +116,24 @@ impl HttpState {
         }
     }
 
-    /// Runs a query on the shard that owns its subject.
+    /// Runs a query on the shard that owns its subject. Only the leader can say that the subject
+    /// does not exist: the local replica may not have applied it yet.
     pub(crate) async fn find(
         &self,
         call: &HttpCall,
         query: Query,
         consistency: Consistency,
     ) -> Result<(Found, Origin), HttpError> {
-        map_found(self.send(call, Statement::query(query, None), consistency).await?)
+        if consistency != Consistency::Local {
+            return map_found(self.send(call, Statement::query(query, None), consistency).await?);
+        }
+        let local = self.send(call, Statement::query(query.clone(), None), consistency).await?;
+        let (found, origin) = map_found(local)?;
+        if found != Found::NotFound {
+            return Ok((found, origin));
+        }
+        let query = Statement::query(query, None);
+        map_found(self.gateway.forward(query, Consistency::Leader, call.deadline()?).await)
     }
 
     /// Reads an item from its home shard. Fails with `not-found` if it does not exist.

@@ -427,6 +427,7 @@ fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {
         let Command::Define(mut drawn) = define(item(2), 5) else { panic!("a definition") };
         let draw = Some(DrawRules { source: "dice".to_owned() });
         drawn.definition.settings.draw = draw;
+        drawn.drops = vec![holdfast_ledger::ItemRule::OpensAt];
         for opens_at in [Some(UnixMs(1 << 45)), None] {
             drawn.definition.opens_at = opens_at;
             apply_on(group, &Command::Define(drawn.clone())).await;

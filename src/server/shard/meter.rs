@@ -60,6 +60,8 @@ refusal_labels! {
     RevisionMismatch | OrderChanged => "revision-mismatch",
     NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled | NotCompared | LinesUnread
         | OrderDecides | Referred | Unreferred | ShipmentsUnread | StockMoving => "not-owner",
+    Undecided => "choice-required",
+    PaidTwice => "paid-twice",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",

@@ -162,7 +162,7 @@ impl ShopOrder {
 }
 
 fn exchange(line: &Value, lines: &[(&str, u64)]) -> Value {
-    with(order(lines), json!({"returns": {"hold": line["id"], "quantity": 1}}))
+    with(order(lines), json!({"returns": {"hold": line["id"], "quantity": 1}, "confirm": false}))
 }
 
 /// Sells orders around a backup. Returns them, each after its predecessor.

@@ -27,7 +27,7 @@ pub(super) async fn bundles_keep_their_parts_among_appended_lines(shop: Clerk<'_
     }
 
     // Each bundle finds its own parts, also by its own id and after a new definition.
-    shop.define("box", json!({"includes": units("cup")})).await;
+    shop.define("box", json!({"includes": units("cup"), "sold_keep_parts": true})).await;
     shop.does(&order, "change", swap("box", "mug")).await;
     shop.does(&changed["lines"][3], "ship", json!({"lines": true})).await;
     shop.does(&order["lines"][0], "return", json!({})).await;

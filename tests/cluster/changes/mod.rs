@@ -4,6 +4,7 @@
 //! Most cases share one cluster, in which each has a tenant of its own. They run here through a
 //! follower. A drill repeats them on the leader and in batches.
 
+mod choices;
 pub(crate) mod clerk;
 mod features;
 mod lasting;
@@ -58,7 +59,14 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     money::every_page_marks_the_units_that_the_shelf_lacks,
     money::deletion_names_its_sales_and_their_orders_say_so,
     money::order_waits_if_it_cannot_list_its_erased_lines,
-    money::return_warns_if_a_card_may_have_paid_for_a_parcel,
+    choices::card_stays_spent_while_the_buyer_keeps_goods,
+    choices::refused_change_is_final_and_takes_no_room,
+    choices::exchange_says_whether_it_is_sold,
+    choices::second_payment_is_told_apart,
+    choices::limit_needs_a_buyer,
+    choices::definition_drops_no_rule_unasked,
+    choices::close_allows_nothing_that_the_pause_refused,
+    choices::sold_bundles_get_other_parts_only_on_request,
     refusals::only_a_paid_order_of_the_tenant_changes,
     refusals::return_names_one_line_and_units_that_it_has,
     refusals::key_acts_once_and_shows_the_present_order,

@@ -68,15 +68,3 @@ pub(super) async fn order_waits_if_it_cannot_list_its_erased_lines(shop: Clerk<'
     shop.does(&order, "return", json!({})).await;
     assert!(shop.to_ship(9).await.is_empty());
 }
-
-pub(super) async fn return_warns_if_a_card_may_have_paid_for_a_parcel(shop: Clerk<'_>) {
-    shop.stock("coat=2 scarf=2 card=9000").await;
-    for (number, has_parcel) in [("o1", false), ("o2", true)] {
-        let order = shop.sell(number, "coat scarf card=5000").await;
-        if has_parcel {
-            shop.does(&order["lines"][0], "ship", json!({})).await;
-        }
-        let returned = shop.does(&order, "return", json!({})).await;
-        assert_eq!(returned["warning"].is_string(), has_parcel, "{returned}");
-    }
-}

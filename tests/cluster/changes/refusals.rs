@@ -94,7 +94,10 @@ pub(super) async fn key_acts_once_and_shows_the_present_order(shop: Clerk<'_>) {
     let order = shop.sell("o1", "mug=3 pen=3").await;
     let send = async |body| shop.act(&order, "change", "c1", body).await;
     let wish = || swap("mug pen", "cap cap=2");
-    says(send(swap("mug", "cap=10")).await, "409 insufficient-stock");
+    says(
+        send(with(swap("mug", "cap=10"), json!({"final": false}))).await,
+        "409 insufficient-stock",
+    );
     let copies = <[Answer; 2]>::from(tokio::join!(send(wish()), send(wish())));
     assert_eq!(copies.iter().filter(|it| is_replay(it)).count(), 1, "{copies:?}");
     shop.does(&order, "change", swap("pen", "")).await;

@@ -85,7 +85,7 @@ async fn repeat_while_paused(shop: Clerk<'_>) {
 
     let keeper = token(shop.fleet, Some("default"), &["sell", "configure"]).await;
     let keeper = Clerk { token: &keeper, ..shop };
-    keeper.fails(&order, "change", swap("", "hall"), "422").await;
+    keeper.fails(&order, "change", swap("", "hall"), "503 item-paused").await;
     for _ in 0..2 {
         follow_journal(keeper).await;
     }

@@ -75,7 +75,10 @@ pub(super) async fn line_keeps_the_setting_of_its_placement(shop: Clerk<'_>) {
     shop.does(&order, "change", swap("", "map=2")).await;
     assert_eq!(shop.lines(&order).await, "map 1/1, map 2/0");
     let held = says(shop.place("o2", "map").await, "201");
-    has(&shop.define("map", json!({"ships": true})).await, json!({"ships": null}));
+    has(
+        &shop.define("map", json!({"ships": true, "limit_per_buyer": 9})).await,
+        json!({"ships": null}),
+    );
     shop.does(&held, "confirm", json!({})).await;
     assert_eq!(shop.lines(&held).await, "map 1/0");
     let picks = shop.read("/v1/holds?unshipped=true").await;

@@ -12,7 +12,7 @@ pub(super) async fn one_call_changes_a_size_drops_a_mug_and_adds_a_cap(shop: Cle
     has(&order, json!({"changes": null, "line_count": 2}));
     let wish = || swap("medium mug", "large cap");
     let refused = shop.fails(&order, "change", wish(), "409 sold-out").await;
-    has(&refused, json!({"line": 1, "item": "cap", "final": null}));
+    has(&refused, json!({"line": 1, "item": "cap", "final": true}));
     shop.has_sold("medium=1 mug=2 large=0").await;
 
     shop.deliver("cap", 1).await;

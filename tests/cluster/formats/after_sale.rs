@@ -76,7 +76,8 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
     let order = json!({"buyer": "cem", "quantity": 1, "lines": [{"item": stay, "quantity": 1}]});
     let cart = sell(fleet, &fair, order).await;
     let line = json!({"hold": cart["lines"][0]["id"], "quantity": 1});
-    sell(fleet, &stay, json!({"buyer": "dee", "quantity": 1, "returns": line})).await;
+    sell(fleet, &stay, json!({"buyer": "dee", "quantity": 1, "returns": line, "confirm": false}))
+        .await;
     change(fleet, &cart, "return", json!({"lines": true})).await;
     add_paid_sales(fleet, &owed, &paid).await;
     add_orphan(fleet, &stay).await;

@@ -176,7 +176,7 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     std::os::unix::fs::symlink(formats().join(REOPENED), fleet.dir().join("backup"))
         .expect("a link");
     exits(&fleet, "backup verify backup", 0);
-    for version in 5..=super::NEWEST {
+    for version in 5..=super::RELEASED {
         Box::pin(is_restored(&format!("backup-v{version}"))).await;
     }
     Box::pin(spread::is_restored()).await;

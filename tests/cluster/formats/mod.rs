@@ -29,7 +29,9 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_fo
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-pub(crate) const NEWEST: u16 = 11;
+pub(crate) const NEWEST: u16 = 12;
+/// The newest version that has samples. A later one gets them before its release.
+const RELEASED: u16 = 11;
 /// The data directories of one shard.
 pub(crate) const SAMPLES: [&str; 13] =
     ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9", "v10", "v11"];

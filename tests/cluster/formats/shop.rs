@@ -35,7 +35,8 @@ pub(crate) async fn add_records(fleet: &Fleet, round: u32) {
     let first = place(fleet, &gig, json!({"buyer": "ann", "quantity": 1})).await;
     let more = sell(fleet, &gig, json!({"buyer": "ann", "quantity": 3, "replaces": first["id"]}));
     let returns = json!({"hold": more.await["id"], "quantity": 1});
-    sell(fleet, &gig, json!({"buyer": "bob", "quantity": 1, "returns": returns})).await;
+    sell(fleet, &gig, json!({"buyer": "bob", "quantity": 1, "returns": returns, "confirm": false}))
+        .await;
 
     fleet.put_units(&stalls, 0).await;
     let rows = json!([
@@ -46,7 +47,7 @@ pub(crate) async fn add_records(fleet: &Fleet, round: u32) {
     section.json(json!({"rows": rows})).gets(201, fleet, fleet.running()[0]).await;
     let pair = sell(fleet, &stalls, json!({"buyer": "ann", "units": ["A.1.1", "A.1.2"]})).await;
     let returns = json!({"hold": pair["id"], "units": ["A.1.2"]});
-    let moved = json!({"buyer": "ann", "units": ["A.W.1"], "returns": returns});
+    let moved = json!({"buyer": "ann", "units": ["A.W.1"], "returns": returns, "confirm": false});
     change(fleet, &sell(fleet, &stalls, moved).await, "ship", json!({})).await;
 
     fleet.put_units(&day, 20).await;

@@ -37,12 +37,12 @@ async fn founding_that_ends_before_its_upgrade_sells_nothing_and_outlasts_a_rest
     call("", "POST /admin/v1/begin").json(json!({"members": [own]})).gets(200, &fleet, 1).await;
     wait_for("only the upgrade is missing", SOON, async || {
         let ready = fleet.caller(1).get("/readyz").await.expect("an answer").text;
-        if ready.contains("has not seen the end") { Ok(()) } else { Err(ready) }
+        if ready.contains("holdfast cluster upgrade") { Ok(()) } else { Err(ready) }
     })
     .await;
     assert_eq!(call("", "GET /readyz?shards=any").on(&mut fleet.caller(1)).await.status, 503);
     let early = order("k", basket("r", &["mug"])).on(&mut fleet.caller(1)).await;
-    assert!(early.is_not_taken() && early.text.contains("has not seen the end"), "{early:?}");
+    assert!(early.is_not_taken() && early.text.contains("holdfast cluster upgrade"), "{early:?}");
     assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"], 1);
     assert!(exits(&fleet, "status", 3).stdout.contains("holdfast cluster upgrade"));
 

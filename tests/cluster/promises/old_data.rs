@@ -69,7 +69,8 @@ async fn goes_on(name: &str, schema: u16) {
     let items = stock["items"].as_array().expect("a list");
     let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();
     assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
-    let placed = ask(&fleet, &place_path("ticket"), "new", &json!({"quantity": 1})).await;
+    let wish = json!({"buyer": "newcomer", "quantity": 1});
+    let placed = ask(&fleet, &place_path("ticket"), "new", &wish).await;
     assert_eq!(placed["state"], "held");
     restarts_without_the_flag(fleet, name, &sold).await;
 }

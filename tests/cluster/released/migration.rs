@@ -54,6 +54,7 @@ async fn idle_shard_exchanges_a_line_right_after_a_migration() {
     clerk.does(&cart, "confirm", json!({})).await;
 
     migrate(&mut fleet).await;
-    let gift = json!({"quantity": 1, "returns": {"hold": cart["lines"][0]["id"], "quantity": 1}});
+    let returns = json!({"hold": cart["lines"][0]["id"], "quantity": 1});
+    let gift = json!({"quantity": 1, "returns": returns, "confirm": true});
     assert_eq!(fleet.place(1, &mug, "gift", &gift).await.status, 201);
 }

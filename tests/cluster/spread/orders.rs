@@ -26,7 +26,8 @@ pub(super) async fn spreading_is_not_retroactive(shop: Clerk<'_>) {
     shop.does(&paid, "change", with(swap("", "shoe=3"), json!({"final": true}))).await;
     let edit = with(basket_of("ann", "shoe=2"), json!({"replaces": held["id"]}));
     says(shop.order("edit", edit).await, "201");
-    shop.fails(&paid, "change", swap("", "shoe"), "409 sold-out").await;
+    let trial = with(swap("", "shoe"), json!({"final": false}));
+    shop.fails(&paid, "change", trial, "409 sold-out").await;
     assert_eq!(shop.lines(&paid).await, "shoe 1/1, socks 0/0, socks 2/2, shoe 3/3");
 }
 

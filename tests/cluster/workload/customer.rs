@@ -318,6 +318,7 @@ impl Customer {
                 true => json!({"hold": old.id, "quantity": 1}),
                 false => json!({"hold": old.id, "units": seats}),
             };
+            body["confirm"] = json!(false);
             ("successor of a sale", Effect::Return { quantity: 1, seats })
         } else {
             body["replaces"] = json!(old.id);

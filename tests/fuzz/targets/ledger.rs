@@ -32,7 +32,14 @@ fn define(rng: &mut SmallRng) -> Define {
     let rules = HoldRules::default();
     let metadata = BTreeMap::from([("words".to_owned(), "kept".to_owned())]);
     let definition = Definition { rules, limit_per_buyer, metadata, ..Definition::default() };
-    Define { name: name(rng), total: Some(60), regions, definition, if_revision: None }
+    Define {
+        name: name(rng),
+        total: Some(60),
+        regions,
+        definition,
+        if_revision: None,
+        ..Define::default()
+    }
 }
 
 fn placement(rng: &mut SmallRng) -> Place {

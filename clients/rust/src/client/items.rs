@@ -18,7 +18,6 @@ use crate::runtime::Instant;
 /// ```
 /// let mut gig = holdfast_client::ItemDefinition::with_total(500);
 /// gig.limit_per_buyer = Some(4);
-/// gig.buyer_required = true;
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -39,7 +38,7 @@ pub struct ItemDefinition {
     /// The most units that a buyer may have held and sold at once within a region.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_per_buyer: Option<u64>,
-    /// Whether a placement without a buyer is refused. Set it beside every `limit_per_buyer`.
+    /// Whether a placement without a buyer is refused, also without a `limit_per_buyer`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub buyer_required: bool,
     /// The period in which holds can be placed.
@@ -68,6 +67,9 @@ pub struct ItemDefinition {
     /// Kept when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_regions: Option<bool>,
+    /// Lets `includes` change while bundles are held or sold, which keep their old parts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sold_keep_parts: bool,
 }
 
 impl ItemDefinition {
@@ -204,6 +206,7 @@ impl ItemInfo {
     /// Returns the definition that leaves the item as it is.
     pub fn definition(&self) -> ItemDefinition {
         ItemDefinition {
+            sold_keep_parts: false,
             total: None,
             buckets: None,
             regions: BTreeMap::new(),
@@ -261,7 +264,8 @@ impl Client {
     }
 
     /// Creates an item or replaces its definition. With `if_match`, the item must have that
-    /// revision. Only [`Client::adjust`] and [`Client::set_total`] change an existing total.
+    /// revision; without it, a definition that omits one of the item's rules is refused.
+    /// Only [`Client::adjust`] and [`Client::set_total`] change an existing total.
     ///
     /// On an item of several buckets, this and the other changes of an item can return before
     /// every shard has the change. It then completes on its own.

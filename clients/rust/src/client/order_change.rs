@@ -21,10 +21,6 @@ pub struct OrderChange {
     /// The lines to sell and append. A refusal has the index of one as `line`.
     #[serde(skip_serializing_if = "is_default")]
     pub lines: Vec<PurchaseLine>,
-    /// Whether nobody can repeat the key after a refusal, which then need not take a receipt.
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub is_key_private: bool,
 }
 
 impl OrderChange {
@@ -111,15 +107,11 @@ impl Client {
     ) -> Result<Reservation, CallError> {
         let path = format!("{}/change", resource("holds", id)?);
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(change)?);
-        let request = if change.is_key_private { request } else { made_final(&request)? };
+        let request = made_final(&request)?;
         let operation = BatchOperation::new("change", id, Some(key), &request.body);
         let outcome = self.retry_batched(&request, Some(operation), deadline).await;
-        let answer = if change.is_key_private {
-            self.judge_with_final(request, outcome, deadline).await?
-        } else {
-            let response = outcome.result.map_err(|error| final_or_unknown(error, Some(key)))?;
-            answered(&response, outcome.unanswered)?
-        };
+        let response = outcome.result.map_err(|error| final_or_unknown(error, Some(key)))?;
+        let answer = answered(&response, outcome.unanswered)?;
         let order = serde_json::from_value(answer.body).map_err(|e| not_a("an order", e))?;
         Ok(Reservation { replayed: answer.replayed, ..order })
     }

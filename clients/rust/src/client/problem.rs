@@ -191,6 +191,7 @@ impl Problem {
         match self.slug.as_str() {
             "key-voided" | "idempotency-key-reused" => true,
             "hold-confirmed" | "hold-released" | "hold-shipped" | "order-changed" => true,
+            "paid-twice" => true,
             // A waiting hold can still get its units, and an unsold one can still be sold.
             "not-replaceable" => !matches!(self.reason_code(), Some("waiting" | "not-sold")),
             _ => self.members.get("final") == Some(&Value::Bool(true)),

@@ -52,9 +52,9 @@ pub struct Purchase {
     /// The sold units that come back in the same step.
     #[serde(skip_serializing_if = "is_default")]
     pub returns: Option<SoldUnits>,
-    /// Whether the purchase is sold in the same step. It needs `returns`.
+    /// Whether the purchase is sold in the same step. `returns` needs it, and it needs `returns`.
     #[serde(skip_serializing_if = "is_default")]
-    pub confirm: bool,
+    pub confirm: Option<bool>,
     /// Whether an earlier call with this key had an unknown outcome.
     #[serde(skip)]
     pub again: bool,
@@ -118,7 +118,14 @@ impl Purchase {
     /// Sells an exchange in the same step, so that it cannot expire.
     #[must_use]
     pub fn confirmed(self) -> Purchase {
-        Purchase { confirm: true, ..self }
+        Purchase { confirm: Some(true), ..self }
+    }
+
+    /// Only holds an exchange, as a resale does until it is paid. If it expires, its units go on
+    /// sale.
+    #[must_use]
+    pub fn unconfirmed(self) -> Purchase {
+        Purchase { confirm: Some(false), ..self }
     }
 
     /// Marks the call as the repetition of one whose outcome is unknown. [`Client::reserve`] then
@@ -140,7 +147,7 @@ impl Purchase {
             key_was_used: self.again || self.wait_ms.is_some(),
             settles_key: self.again,
             is_cart: !self.lines.is_empty(),
-            confirms: self.confirm,
+            confirms: self.confirm == Some(true),
             is_paid: false,
         }
     }

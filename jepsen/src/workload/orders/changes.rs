@@ -184,7 +184,8 @@ impl ShopClient<'_> {
         let all =
             Value { after_shipment: has_shipped.then_some(true), restock, ..self.on_hold(id) };
         let done = self.finish(Action::Return, &all).await;
-        done.kind != Kind::Info && !done.was_unavailable() && !done.is("hold-shipped")
+        let has_shipped_since = done.is("hold-shipped") || done.is("choice-required");
+        done.kind != Kind::Info && !done.was_unavailable() && !has_shipped_since
     }
 
     /// Draws a change: a swap within one item, or returns and new lines of up to two items each.

@@ -4,7 +4,7 @@
 //! value is written as the variant number [`TAGGED`] and a byte string. That string is MessagePack
 //! with the names of all variants and fields, so a later optional field needs no new format. Names
 //! are therefore part of the format. A node may write a tagged value only when the cluster's
-//! schema version has it. A reader ignores unknown fields, which that rule keeps at their defaults.
+//! schema version has it. A reader ignores unknown fields, which only later rules look at.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -4,11 +4,11 @@
 //! are in one slot of one bucket, so the check is local. `holds/slot/buyer_counts.rs` keeps the
 //! counts.
 
-use crate::Refusal;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::SlotHasher;
 use crate::validate::{Checked, invalid, refuse};
+use crate::{Ledger, Refusal, Rule};
 
 /// The units that count against a buyer's limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,15 @@ pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()>
         return invalid("buyer", "must be given at placement: the item has a draw");
     }
     Ok(())
+}
+
+impl Ledger {
+    /// Returns whether a new hold needs a buyer, because it would otherwise escape a limit. An
+    /// older hold without one can still be paid late.
+    #[inline]
+    pub(crate) fn limit_needs_buyer(&self, item: &StoredItem) -> bool {
+        item.rules.limit.is_some() && self.follows(Rule::LimitNeedsBuyer)
+    }
 }
 
 impl Bucket {

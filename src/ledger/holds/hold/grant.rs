@@ -121,13 +121,16 @@ impl Ledger {
         }
     }
 
-    /// Refuses if the item is paused. A closed item or region passes.
+    /// Refuses if the item is paused, or was when it was closed. Any other closed item passes.
     pub(crate) fn check_not_paused(&self, item: &StoredItem) -> Checked<()> {
         if item.record.invariant_broken {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
         }
         if item.record.mode == Mode::Paused {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
+        }
+        if item.settings().closed_in_pause {
+            return refuse(Refusal::ItemClosed);
         }
         Ok(())
     }

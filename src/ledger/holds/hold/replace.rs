@@ -44,6 +44,9 @@ pub struct ReturnedUnits {
     /// Whether the units have shipped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub after_shipment: bool,
+    /// Whether the caller has not said if the successor is sold at once. Retries may differ in it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lacks_confirm: bool,
 }
 
 impl ReturnedUnits {
@@ -481,7 +484,7 @@ fn units_against_limit(place: PlaceRef<'_>, old: &HoldRecord<'_>, extra: u64) ->
         Some(returned) => place.quantity.saturating_sub(returned.quantity),
         None => extra,
     };
-    // Without a buyer, each hold is limited by its own quantity.
+    // Before `Rule::LimitNeedsBuyer`, a hold without a buyer is limited by its own quantity.
     if place.buyer.is_none() && growth > 0 {
         return place.quantity;
     }

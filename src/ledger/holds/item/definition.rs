@@ -96,8 +96,11 @@ impl Definition {
             collapsed,
             local_regions,
             shares_shelf,
+            closed_in_pause,
         } = settings;
-        if local_regions.is_some() || *shares_shelf {
+        if *closed_in_pause {
+            SchemaVersion(12)
+        } else if local_regions.is_some() || *shares_shelf {
             SchemaVersion(10)
         } else if *collapsed {
             SchemaVersion(9)
@@ -149,7 +152,7 @@ pub enum Mode {
     /// Place, extend and reacquire are refused. Release, return, void and expiry continue. So does
     /// confirm, which takes no stock and whose buyer has paid.
     Paused,
-    /// New holds are refused. Existing holds run their course.
+    /// New holds are refused. Existing holds run their course, as far as a pause before allowed.
     Closed,
 }
 

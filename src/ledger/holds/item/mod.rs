@@ -18,6 +18,7 @@ mod pages;
 pub(crate) mod recovery_pause;
 mod regions;
 pub(crate) mod revisions;
+pub(crate) mod rules;
 pub(crate) mod sale_window;
 pub(crate) mod settings;
 mod taken;

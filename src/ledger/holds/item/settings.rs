@@ -41,6 +41,10 @@ pub struct ItemSettings {
     /// ledger sets it, and a [`Define`] keeps it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shares_shelf: bool,
+    /// Whether the item was paused when it was closed. Only the ledger sets it, and a [`Define`]
+    /// keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub closed_in_pause: bool,
 }
 
 impl ItemSettings {
@@ -84,6 +88,7 @@ impl Ledger {
             collapsed: _,
             local_regions: _,
             shares_shelf: _,
+            closed_in_pause: _,
         } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;

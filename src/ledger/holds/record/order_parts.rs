@@ -41,6 +41,14 @@ impl RecordPart for AddedBy {
     const TAG: PartTag = PartTag::AddedBy;
 }
 
+/// The record part of a void that stores the refusal of a change: the order that it was for.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct RefusedChange(pub(crate) HoldId);
+
+impl RecordPart for RefusedChange {
+    const TAG: PartTag = PartTag::RefusedChange;
+}
+
 /// The record part of a renewed order: the id under which it last had all its lines.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Renews(pub(crate) HoldId);

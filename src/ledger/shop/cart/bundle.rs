@@ -22,7 +22,9 @@ pub(crate) use crate::holds::record::cart_parts::PartSite;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::shop::order::distant::{DistantLines, SeenTotals};
 use crate::validate::{Checked, invalid, is_wide_name, refuse, require};
-use crate::{Answer, Define, HoldView, ItemRef, ItemSettings, Ledger, NameRef, PlaceRef, Refusal};
+use crate::{
+    Answer, Define, HoldView, ItemRef, ItemSettings, Ledger, NameRef, PlaceRef, Refusal, Rule,
+};
 
 /// The most units of one part in one unit of a bundle. A record stores that number in five bytes.
 pub const PART_UNITS_MAX: u64 = 1_000_000;
@@ -320,11 +322,33 @@ impl Ledger {
         // The home shard does not know the holds of the other shards.
         let rule = "cannot be added to an item of several buckets: create the item with it";
         require(item.record.layout.len() == 1, "includes", rule)?;
-        let now = self.now().0;
-        let has_holds =
-            self.buckets_of(key).any(|bucket| bucket.live(now) != 0 || bucket.stock.sold() != 0);
-        let is_unused = !has_holds && self.context.waiting.totals(first_bucket(key)).units == 0;
+        let is_unused =
+            !self.has_taken_units(key) && self.context.waiting.totals(first_bucket(key)).units == 0;
         require(is_unused, "includes", "cannot be added while units are held, sold or waited for")
+    }
+
+    /// Returns whether a definition gives a bundle other parts than its held and sold units have.
+    /// Such units take no capacity of a new part, which would therefore sell again.
+    pub(crate) fn changes_sold_parts(
+        &self,
+        define: &Define,
+        key: ItemRef,
+        item: &StoredItem,
+    ) -> bool {
+        if !item.is_bundle() || !self.follows(Rule::SoldBundlesGuardTheirParts) {
+            return false;
+        }
+        let old = item.settings().parts();
+        let new = define.definition.settings.parts();
+        let has_same_parts = old.len() == new.len() && old.iter().all(|part| new.contains(part));
+        // The home shard does not know the holds of the other shards.
+        !has_same_parts && (self.has_taken_units(key) || !self.has_all_buckets(item))
+    }
+
+    /// Returns whether units of an item are held or sold on this shard.
+    fn has_taken_units(&self, key: ItemRef) -> bool {
+        let now = self.now().0;
+        self.buckets_of(key).any(|bucket| bucket.live(now) != 0 || bucket.stock.sold() != 0)
     }
 
     /// Returns the parts of a bundle, if this shard has one of this name.

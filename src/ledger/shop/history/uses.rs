@@ -14,7 +14,7 @@ use crate::holds::item::lookup::first_bucket;
 use crate::shop::cart::{CartRole, LineRef};
 use crate::{
     Command, Destination, EndLine, HoldId, NameRef, PlaceRef, Query, ReadLine, RegionOrdinal,
-    ReturnLine, Scope, ScopeRef, UnixMs,
+    ReturnLine, Rule, Scope, ScopeRef, UnixMs,
 };
 
 /// The dependence of one statement on history.
@@ -85,6 +85,11 @@ impl<'a> HistoryView<'a> {
             }
         };
         self.follow(named, &mut uses);
+        if let Command::ChangeOrder(change) = command
+            && self.ledger.follows(Rule::RefusedChangeIsVoid)
+        {
+            self.follow(self.seek_key(change.void_scope().borrowed(), &mut uses), &mut uses);
+        }
         uses
     }
 

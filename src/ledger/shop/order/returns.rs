@@ -6,13 +6,14 @@
 use super::Carried;
 use super::shipping::awaits_shipment;
 use super::typed::{LineRecord, OrderRef, OrderedLine};
+use crate::holds::hold::replace::Successor;
 use crate::holds::hold::transitions::{HoldEffect, Transition};
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldOperation, RecordStatus};
 use crate::shop::cart::{ReturnDebt, ReturnTotals};
 use crate::shop::shelf::shipments::Shipped;
 use crate::validate::{Checked, refuse, require};
-use crate::{Answer, Ledger, RecordAddress, Refusal, Return, ReturnOptions};
+use crate::{Answer, Choice, Ledger, RecordAddress, Refusal, Return, ReturnOptions, Rule};
 
 /// The lines that the return of an order can read.
 struct ReadableLines<'a> {
@@ -60,6 +61,22 @@ impl ReadableLines<'_> {
         let is_open =
             |line: &LineRecord<'_>| line.record.awaits_shipment() || line.record.open() > 0;
         self.is_complete && self.has_parcel() && !self.holds().any(is_open)
+    }
+
+    /// Returns whether the return would give back a line that never ships, while the buyer keeps
+    /// other units. That line may be the gift card that has paid for them.
+    fn refills_voucher(&self, order: OrderRef<'_>, options: ReturnOptions) -> bool {
+        let is_exchanged = |line: &LineRecord<'_>| line.record.parts.has::<Successor>();
+        let has_voucher = self.lines.iter().map(|line| &line.own).any(|line| {
+            let record = &line.record;
+            record.sold > 0 && !record.ships() && !record.is_part() && !is_exchanged(line)
+        });
+        // A line that is gone may have shipped.
+        let may_have_parcel =
+            self.holds().any(|it| it.record.ships() && it.record.with_buyer() > 0)
+                || (self.is_complete && order.lacks_line(&self.lines));
+        let keeps_parcel = may_have_parcel && !options.after_shipment;
+        has_voucher && (keeps_parcel || self.holds().any(is_exchanged))
     }
 
     /// Returns the separate returns that the order's return with these `options` needs.
@@ -145,6 +162,11 @@ impl Ledger {
         }
         if !options.after_shipment && (record.shipped() > 0 || readable.have_all_shipped()) {
             return refuse(Refusal::HoldShipped { hold: self.view_of(&head) });
+        }
+        if self.follows(Rule::KeptGoodsKeepTheirVouchers)
+            && readable.refills_voucher(order, options)
+        {
+            return refuse(Refusal::Undecided(Choice::ReturnedLines));
         }
         let shipped_lines = order.shipped_lines();
         if options.after_shipment && options.write_off && shipped_lines > 0 {

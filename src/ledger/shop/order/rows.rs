@@ -14,6 +14,7 @@
 //! | any other paid order | its lines, which their items forget |
 //! | an unshipped line whose order is elsewhere | the retention of all that order's records |
 //! | an unsold order, or a void | its successor |
+//! | the void of a refused change | its order |
 //! | an exchange | the sale that it has returned |
 //! | any other retained record, such as a line whose order is gone | |
 //!
@@ -24,6 +25,7 @@ use super::typed::OrderRef;
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::replace::{Predecessor, Successor};
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::order_parts::RefusedChange;
 use crate::shop::cart::{LinePart, LineRef};
 use crate::{
     ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, HoldId, ItemRef, Ledger, RecordAddress,
@@ -117,8 +119,8 @@ impl Ledger {
         self.hold(&cart, tenant).is_ok_and(|cart| self.leaves_with_its_lines(&cart))
     }
 
-    /// Returns whether this shard still has an order's successor, or the sale that the order has
-    /// returned in an exchange.
+    /// Returns whether this shard still has an order's successor, the sale that the order has
+    /// returned in an exchange, or the order of a refused change.
     fn waits_for_related_hold(&self, head: &HoldRef<'_>) -> bool {
         let record = &head.record;
         let exists = |id: HoldId| self.hold(&id, &head.item.record.name.tenant).is_ok();
@@ -129,6 +131,7 @@ impl Ledger {
             return true;
         }
         record.parts.get().is_some_and(|Successor(successor)| exists(successor))
+            || record.parts.get().is_some_and(|RefusedChange(order)| exists(order))
     }
 
     /// Returns the lines of an order that was paid, and none for any other order.

@@ -110,6 +110,7 @@ impl SalePredecessor {
                 units: unit_ids(&self.seats),
                 write_off: self.restock == Some(false),
                 after_shipment: false,
+                ..ReturnedUnits::default()
             }));
         } else {
             options.replaces = Some(old.id);

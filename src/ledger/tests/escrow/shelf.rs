@@ -182,6 +182,7 @@ impl Shelf {
             regions: self.regions.clone(),
             definition: definition(),
             if_revision: None,
+            ..Define::default()
         };
         DefineSpread { define, shards }
     }

@@ -115,6 +115,8 @@ fn refused(refusal: &Refusal, name: Naming) -> String {
         Refusal::NotReplaceable { hold, obstacle } => {
             format!("not-replaceable {} reason={}", name(hold), obstacle.word())
         }
+        Refusal::Undecided(choice) => format!("undecided {choice:?}"),
+        Refusal::PaidTwice { hold } => format!("paid-twice: {}", view(hold, name)),
         other => panic!("the scripts have no notation for {other:?}"),
     }
 }

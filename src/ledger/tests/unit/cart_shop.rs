@@ -24,7 +24,14 @@ pub(super) fn item(number: usize) -> ItemName {
 
 pub(super) fn create(number: usize, total: u64, definition: Definition) -> Command {
     let (name, total, regions) = (item(number), Some(total), BTreeMap::new());
-    Command::Define(Define { name, total, regions, definition, if_revision: None })
+    Command::Define(Define {
+        name,
+        total,
+        regions,
+        definition,
+        if_revision: None,
+        ..Define::default()
+    })
 }
 
 pub(super) fn delete(number: usize) -> Command {

@@ -44,7 +44,8 @@ fn all_due(holds: u64, units: u64) -> Shard {
     let mut shard = Shard::new(Settings { sweep_max: 0, ..settings() });
     let definition = Definition { limit_per_buyer: None, ..definition() };
     let (regions, if_revision, total) = (BTreeMap::new(), None, Some(holds * units));
-    let define = Define { name: name(), total, regions, definition, if_revision };
+    let define =
+        Define { name: name(), total, regions, definition, if_revision, ..Define::default() };
     let mut commands = vec![Command::Define(define)];
     commands.extend((0..holds).map(|n| place(&format!("b{n}"), "k", units)));
     shard.apply(1_000, commands);
@@ -99,7 +100,14 @@ fn what_is_within_reach_is_what_the_sweeping_gives_to_the_unit() {
     let definition = Definition { limit_per_buyer: None, ..definition() };
     let (regions, if_revision) = (BTreeMap::new(), None);
     let total = (0..5_000).map(|n| 1 + n % 7).sum();
-    let define = Define { name: name(), total: Some(total), regions, definition, if_revision };
+    let define = Define {
+        name: name(),
+        total: Some(total),
+        regions,
+        definition,
+        if_revision,
+        ..Define::default()
+    };
     let mut commands = vec![Command::Define(define)];
     commands.extend((0..5_000).map(|n| {
         let Command::Place(place) = place(&format!("b{n}"), "k", 1 + n % 7) else { unreachable!() };
@@ -142,7 +150,14 @@ fn the_ledger_knows_when_a_sale_opens_or_closes_next() {
         let (opens_at, closes_at) = (opens.map(UnixMs), closes.map(UnixMs));
         let definition = Definition { opens_at, closes_at, ..definition() };
         let (regions, if_revision, total) = (BTreeMap::new(), None, Some(5));
-        Command::Define(Define { name: name(), total, regions, definition, if_revision })
+        Command::Define(Define {
+            name: name(),
+            total,
+            regions,
+            definition,
+            if_revision,
+            ..Define::default()
+        })
     };
     shard.one(1_000, with(Some(2_000), Some(3_000)));
     assert_eq!(shard.ledger.next_turn(), Some(UnixMs(2_000)));

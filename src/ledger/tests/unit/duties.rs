@@ -16,6 +16,7 @@ fn every_duty_has_its_turn_however_many_stand_before_it() {
             regions: BTreeMap::from([("eu".to_owned(), plan)]),
             definition: definition(),
             if_revision: None,
+            ..Define::default()
         };
         let shards = BTreeMap::from([("eu".to_owned(), vec![ShardId(0), ShardId(1)])]);
         let made = shard.one(1_000, Command::DefineSpread(DefineSpread { define, shards }));

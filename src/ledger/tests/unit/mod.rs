@@ -122,6 +122,7 @@ pub(super) fn define(total: u64) -> Command {
         regions: BTreeMap::new(),
         definition: definition(),
         if_revision: None,
+        ..Define::default()
     })
 }
 
@@ -130,7 +131,14 @@ fn allow(lifetime_ms_max: u64) -> Command {
     let mut definition = definition();
     definition.rules.lifetime_ms_max = lifetime_ms_max;
     let (regions, total, if_revision) = (BTreeMap::new(), None, None);
-    Command::Define(Define { name: name(), total, regions, definition, if_revision })
+    Command::Define(Define {
+        name: name(),
+        total,
+        regions,
+        definition,
+        if_revision,
+        ..Define::default()
+    })
 }
 
 /// Redirects a command to the shard's second item.

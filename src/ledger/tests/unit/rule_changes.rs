@@ -33,8 +33,14 @@ fn set_mode(name: ItemName, mode: Mode) -> Command {
 }
 
 fn exchange_of(hold: HoldId, mut place: Place) -> Place {
-    let returned =
-        ReturnedUnits { hold, quantity: 1, units: None, write_off: false, after_shipment: false };
+    let returned = ReturnedUnits {
+        hold,
+        quantity: 1,
+        units: None,
+        write_off: false,
+        after_shipment: false,
+        ..ReturnedUnits::default()
+    };
     place.options.returns = Some(Box::new(returned));
     place
 }

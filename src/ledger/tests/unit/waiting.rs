@@ -7,7 +7,14 @@ const RULES: WaitingRules = WaitingRules { max: 10_000, longest_ms: 24 * HOUR };
 
 fn define_as(total: Option<u64>, definition: Definition) -> Command {
     let (regions, if_revision) = (BTreeMap::new(), None);
-    Command::Define(Define { name: name(), total, regions, definition, if_revision })
+    Command::Define(Define {
+        name: name(),
+        total,
+        regions,
+        definition,
+        if_revision,
+        ..Define::default()
+    })
 }
 
 fn with_list(mut definition: Definition, rules: WaitingRules) -> Definition {

@@ -34,9 +34,10 @@ use self::transitions::{Conclusion, Subject};
 use super::items::spread;
 use super::openapi::parameter::{one_of, query, unicode_name};
 use super::openapi::route_doc::RouteDoc;
+use super::problem::choices::CHOICE_REQUIRED;
 use super::problem::draws::NOT_ADMITTED;
 use super::problem::holds::{
-    ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, ORDER_CHANGED, PART_OF_CART,
+    ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, ORDER_CHANGED, PAID_TWICE, PART_OF_CART,
 };
 use super::problem::refusals::require_held;
 use super::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
@@ -318,7 +319,7 @@ pub(crate) fn place_doc() -> RouteDoc {
         .returns::<HoldBody>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
         .or(&[ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED, NOT_ADMITTED, WAITING_LIST_FULL])
-        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED])
+        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED, CHOICE_REQUIRED])
         .or(&NO_STOCK)
         .or(&ENDED)
 }
@@ -358,13 +359,13 @@ pub(crate) async fn transition(
 pub(crate) fn extend_doc() -> RouteDoc {
     transition_doc::<api::ExtendHold>("Extends an unpaid order or hold")
         .or(&ENDED)
-        .or(&[ProblemKind::ExtendBudgetSpent])
+        .or(&[ProblemKind::ExtendBudgetSpent, ProblemKind::ItemClosed])
         .or(&[HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
 }
 
 pub(crate) fn confirm_doc() -> RouteDoc {
     transition_doc::<ConfirmRequest>("Checks out: confirms a paid order or hold")
-        .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
+        .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART, PAID_TWICE])
         .or(&ENDED)
         .or(&NO_STOCK)
 }
@@ -379,7 +380,7 @@ pub(crate) fn return_doc() -> RouteDoc {
     transition_doc::<ReturnRequest>("Returns an order or a line, or takes a parcel back")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
-        .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
+        .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART, CHOICE_REQUIRED])
 }
 
 pub(crate) fn ship_doc() -> RouteDoc {

@@ -29,7 +29,11 @@ pub(crate) fn read(fields: &mut Fields<'_>, options: &mut PlaceOptions) {
     options.replaces = hold_id(fields, "replaces");
     let has_returns = fields.has("returns");
     options.returns = fields.object("returns", returned_units).flatten().map(Box::new);
-    options.confirm = fields.flag("confirm");
+    let confirm = fields.boolean("confirm");
+    options.confirm = confirm == Some(true);
+    if let Some(returned) = &mut options.returns {
+        returned.lacks_confirm = confirm.is_none();
+    }
     if options.confirm && !has_returns {
         let rule = "needs `returns`: confirm any other hold after its payment";
         fields.reject("confirm", BrokenRule::Predicate(rule.into()));
@@ -81,6 +85,7 @@ pub(crate) fn units_of_return(fields: &mut Fields<'_>) -> Option<ReturnedUnits> 
         units,
         write_off,
         after_shipment,
+        lacks_confirm: false,
     })
 }
 

@@ -66,7 +66,7 @@ placement! {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
-        /// True sells the successor of `returns` in the same step.
+        /// Required with `returns`. True sells the successor at once, and false only holds it.
         confirm: Option<bool>,
         /// Further holds, placed all or none. Needs `buyer`. The parts of
         /// bundles are added by the server, and count towards the 32.
@@ -225,7 +225,7 @@ pub(crate) struct OrderChangeRequest {
     /// The lines to add, which are sold at once. The order has at most 100 in all.
     #[schema(max_items = 100)]
     lines: Option<Vec<OrderLineRequest>>,
-    /// True stores a refusal under the key, so that no earlier attempt acts after it.
+    /// A refusal ends the key, so that a surcharge can be paid back. False lets a repeat act.
     #[serde(rename = "final")]
     is_final: Option<bool>,
 }
@@ -338,7 +338,7 @@ macro_rules! operations {
                 /// The lines to add, which are sold at once. The order has at most 100 in all.
                 #[schema(max_items = 100)]
                 lines: Option<Vec<OrderLineRequest>>,
-                /// True stores a refusal under the key, so that no earlier attempt acts after it.
+                /// A refusal ends the key, unless this is false.
                 #[serde(rename = "final")]
                 is_final: Option<bool>,
             },
@@ -380,7 +380,7 @@ operations! {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
-        /// True sells the successor of `returns` in the same step.
+        /// Required with `returns`. True sells the successor at once, and false only holds it.
         confirm: Option<bool>,
     },
     Order {
@@ -400,7 +400,7 @@ operations! {
         replaces: Option<String>,
         /// Sold units of any item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
-        /// True sells an order with `returns` in the same step.
+        /// Required with `returns`. True sells the order at once, and false only holds it.
         confirm: Option<bool>,
         #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
                  The first call with it holds the units that long, as far as the rules allow, and \
@@ -430,7 +430,7 @@ operations! {
         quantity: Option<u64>,
         /// Whether an expired hold may take stock again.
         reacquire: Option<bool>,
-        /// The caller's own reference.
+        /// The payment's id. A later confirm with another one gets `409 paid-twice`.
         reference: Option<String>,
         /// The named units to act on; all when absent.
         #[schema(nullable = false, min_items = 1, max_items = 64)]

@@ -199,7 +199,8 @@ pub(crate) async fn conclude(
     result.map(|(answer, origin)| Conclusion { answer, origin, lines })
 }
 
-/// Returns the warning for the return of a whole order that has left it with these lines.
+/// Returns the warning for the return of a whole order that has left it with these lines. The
+/// ledger refuses such a return if it can read all lines, which it cannot with homes by item.
 pub(super) fn warning_of_return(order: &HoldView, lines: &[HoldView]) -> Option<&'static str> {
     // An erased line may have shipped.
     let keeps_goods = (lines.len() < order.sites().count() && order.came_back() == 0)

@@ -37,10 +37,7 @@ pub(crate) struct ItemRequest {
     #[schema(nullable = false)]
     hold: Option<HoldRules>,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as it is within the retention: 90 days by default.
-    ///
-    /// Warning: placements without `buyer` are not counted together, so they bypass the limit. Set
-    /// `buyer_required` to refuse them.
+    /// long as it is within the retention: 90 days by default. Each placement then needs a `buyer`.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     limit_per_buyer: Option<u64>,
     /// The period in which holds can be placed.
@@ -48,8 +45,7 @@ pub(crate) struct ItemRequest {
     sale: Option<SaleWindow>,
     /// Caller-defined metadata, at most 4 KiB in total, stored unchanged.
     metadata: Option<BTreeMap<String, String>>,
-    #[doc = "Whether a placement without `buyer` is refused with 422; false when absent. Set it \
-             beside every `limit_per_buyer`."]
+    /// Whether a placement without `buyer` is refused with 422, also without a limit.
     buyer_required: Option<bool>,
     #[schema(nullable = false)]
     draw: Option<DrawSource>,
@@ -73,6 +69,9 @@ pub(crate) struct ItemRequest {
              has one bucket. Their lines are then placed, edited and changed like those of any \
              other item. Without it the item keeps its value."]
     local_regions: Option<bool>,
+    #[doc = "True lets `includes` change while bundles are held or sold. Such bundles \
+             keep their old parts, and take no units of the new ones."]
+    sold_keep_parts: Option<bool>,
 }
 
 /// An item.
@@ -186,6 +185,7 @@ impl From<ItemView> for ItemBody {
             collapsed,
             local_regions,
             shares_shelf: _,
+            closed_in_pause: _,
         } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {

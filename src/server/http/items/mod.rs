@@ -25,14 +25,15 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use holdfast_client::api::{ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
-    Answer, Collapse, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
-    Mode, Query, RegionPlan, SetMode, StateChange,
+    Answer, Collapse, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemRule,
+    ItemView, Mode, Query, RegionPlan, SetMode, StateChange,
 };
 use utoipa::openapi::Required;
 
 use self::bodies::{ItemBody, ItemPage, ItemRequest};
 use super::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use super::orders::reopening;
+use super::problem::choices::CHOICE_REQUIRED;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
@@ -84,7 +85,11 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         let plan = RegionPlan { quota: total.unwrap_or(0), floor: 0, buckets };
         regions.insert(DEFAULT_REGION.to_owned(), plan);
     }
+    let mut drops = ItemRule::ALL.to_vec();
+    drops.retain(|rule| fields.mentions(rule.field()));
     let definition = read_definition(&mut fields);
+    drops.retain(|rule| !rule.is_in(&definition));
+    let sold_keep_parts = fields.flag("sold_keep_parts");
     fields.finish()?;
     if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, &name)).await?;
@@ -95,7 +100,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     if total > Some(0) && if_revision.is_none() {
         Box::pin(reopening::resume_before(state, call, &name, |known| known.is_none())).await?;
     }
-    let define = Define { name, total, regions, definition, if_revision };
+    let define = Define { name, total, regions, definition, if_revision, drops, sold_keep_parts };
     let definition = || spread::prepared_definition(state, call, &define);
     let (item, created, origin) = state.item_steps(call)?.define(&define.name, definition).await?;
     let (item, status) = spread::await_propagation(state, call, item).await?;
@@ -109,11 +114,11 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn put_doc() -> RouteDoc {
-    let summary = "Creates an item or replaces its definition; omitted rules get their defaults, \
-                   and the total is kept";
+    let summary = "Creates an item or replaces its definition; a rule ends only by `null` or with \
+                   If-Match, and the total is kept";
     RouteDoc::change("items", summary)
         .conditional()
-        .or(&[UNITS_ARE_NAMED])
+        .or(&[UNITS_ARE_NAMED, CHOICE_REQUIRED])
         .body::<ItemRequest>(Required::False)
         .returns::<ItemBody>(200, "Updated or unchanged.")
         .returns::<ItemBody>(201, "Created.")

@@ -19,6 +19,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         collapsed: false,
         local_regions: fields.boolean("local_regions"),
         shares_shelf: false,
+        closed_in_pause: false,
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn read(fields: &mut Fields<'_>, order: HoldId, tenant: String, key: 
         }
         Some(WholeLine::of(&line))
     });
-    let is_final = fields.flag("final");
+    let is_final = fields.boolean("final").unwrap_or(true);
     Command::ChangeOrder(Box::new(ChangeOrder {
         order,
         tenant,

@@ -20,6 +20,7 @@ use super::holds::requests::OrderRequest;
 use super::holds::{NOTE_BYTES_MAX, replacements};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
+use super::problem::choices::CHOICE_REQUIRED;
 use super::problem::draws::NOT_ADMITTED;
 use super::problem::holds::{ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
 use super::request::HttpCall;
@@ -48,7 +49,7 @@ pub(crate) fn place_doc() -> RouteDoc {
         .returns::<HoldBody>(200, "A replay: the order that this key placed for this buyer.")
         .or(&[ProblemKind::NotFound, ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT, NOT_ADMITTED])
-        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED, HOLD_GATHERING, PART_OF_CART])
+        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED, HOLD_GATHERING, PART_OF_CART, CHOICE_REQUIRED])
         .or(&NO_STOCK)
         .or(&ENDED)
 }

@@ -6,7 +6,7 @@
 
 use holdfast_client::api::ProblemKind;
 
-use super::{draws, holds, orders, waiting};
+use super::{choices, draws, holds, orders, waiting};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 use crate::http::admin::backup::BACKUP_GAP;
 use crate::http::events::CURSOR_EXPIRED;
@@ -35,7 +35,9 @@ const EXTENSIONS: &[ProblemType] = &[
     holds::PART_OF_CART,
     holds::HOLD_SHIPPED,
     holds::ORDER_CHANGED,
+    holds::PAID_TWICE,
     orders::ORDER_LOST,
+    choices::CHOICE_REQUIRED,
     OTHER_STOCK,
 ];
 

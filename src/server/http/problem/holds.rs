@@ -62,6 +62,26 @@ pub(crate) const ORDER_CHANGED: ProblemType = ProblemType {
                   sale again. Keep the parcel back, and pack the order as it is now.",
 };
 
+pub(crate) const PAID_TWICE: ProblemType = ProblemType {
+    uri: "/problems/paid-twice",
+    status: 409,
+    title: "Another payment has bought the hold.",
+    retryable: false,
+    retry_same_key: false,
+    explanation: "A confirm with another `reference` has sold the order or hold, and that sale \
+                  stands. This payment has bought nothing: refund it, and keep the first one.",
+};
+
+pub(super) fn paid_twice(hold: HoldView) -> ProblemBody {
+    let first = hold.note.as_deref().unwrap_or_default();
+    let detail = format!(
+        "The payment {first:?} has bought it already, and that sale stands. Refund only the \
+         payment of this confirm."
+    );
+    let problem = ProblemBody::new(PAID_TWICE, detail);
+    ProblemBody { reason: Some("other-reference".to_owned()), ..problem }.with_hold(hold)
+}
+
 pub(super) fn shipped(hold: HoldView) -> HttpError {
     if let Some(detail) = super::orders::shipped(&hold) {
         return ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into();

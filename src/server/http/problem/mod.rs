@@ -6,6 +6,7 @@
 pub(super) mod advice;
 pub(super) mod body;
 pub(super) mod catalog;
+pub(crate) mod choices;
 pub(super) mod draws;
 pub(super) mod holds;
 pub(crate) mod orders;

@@ -6,7 +6,7 @@ use holdfast_client::api::{self, ProblemKind as K};
 use holdfast_ledger::{HoldState, HoldView, Refusal, UnixMs};
 
 use super::body::ProblemBody;
-use super::{HttpError, draws, holds, not_found, orders, validation, waiting};
+use super::{HttpError, choices, draws, holds, not_found, orders, validation, waiting};
 use crate::http::holds::replacements::not_replaceable;
 use crate::http::items::links::OTHER_STOCK;
 use crate::http::seats::problems as seats;
@@ -60,6 +60,8 @@ fn failure_of(refused: Refusal) -> HttpError {
         ),
         Refusal::Unexpanded { .. } => moving(INCLUDES_CHANGED),
         Refusal::StockMoving => moving("Stock is still moving between the item's buckets."),
+        Refusal::Undecided(choice) => choices::problem(choice),
+        Refusal::PaidTwice { hold } => holds::paid_twice(*hold),
         Refusal::SoldOut { may_return } => sold_out(may_return),
         Refusal::InsufficientStock { available } => insufficient_stock(available),
         Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),

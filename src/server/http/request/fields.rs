@@ -37,6 +37,19 @@ impl<'a> Fields<'a> {
         self.unread.iter().any(|(known, value)| known == name && !matches!(value, Json::Null))
     }
 
+    /// Returns whether an unread member is present, even as `null`. `a.b` names a member of `a`,
+    /// and an `a` that is `null` has them all.
+    pub(crate) fn mentions(&self, path: &str) -> bool {
+        let (name, inner) = path.split_once('.').map_or((path, None), |(a, b)| (a, Some(b)));
+        let Some((_, value)) = self.unread.iter().find(|(known, _)| known == name) else {
+            return false;
+        };
+        if let (Json::Object(members), Some(inner)) = (value, inner) {
+            return members.iter().any(|(known, _)| known == inner);
+        }
+        true
+    }
+
     /// Returns whether every member has been read.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.unread.is_empty()

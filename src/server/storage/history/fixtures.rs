@@ -43,6 +43,7 @@ impl VolumeSource {
             regions: Default::default(),
             definition: Default::default(),
             if_revision: None,
+            ..Define::default()
         };
         source.apply(vec![Command::Define(define), set_history(HISTORY_MS_MAX)]);
         source

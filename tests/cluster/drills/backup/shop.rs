@@ -49,7 +49,8 @@ async fn stock_keeping_survives_a_restore_and_then_a_recovery() {
     count(&fleet, "mug-0", json!({"on_hand": 2, "shipped": 5})).await;
     order.gets(201, &fleet, 1).await;
     let returns = json!({"hold": only_sale(&fleet, "gig-0", "bob").await["id"], "quantity": 1});
-    sell(&fleet, "gig-0", json!({"buyer": "cy", "quantity": 1, "returns": returns})).await;
+    let resale = json!({"buyer": "cy", "quantity": 1, "returns": returns, "confirm": false});
+    sell(&fleet, "gig-0", resale).await;
     let bundle = only_sale(&fleet, "kit-0", "ann").await;
     let returned = change(&fleet, &bundle, "return", json!({"quantity": 1})).await;
     assert_eq!(returned["sold"], 1);

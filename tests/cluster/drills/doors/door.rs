@@ -232,7 +232,8 @@ fn fields_of(wish: &Value) -> Value {
 /// Returns the body of an order whose only line is the wish.
 fn order_of(wish: &Value) -> Value {
     let mut line = merged(fields_of(wish), &json!({"item": wish["item"]}));
-    let own = ["buyer", "ttl_ms", "replaces", "returns"].map(|name| (name, line[name].take()));
+    let own =
+        ["buyer", "ttl_ms", "replaces", "returns", "confirm"].map(|name| (name, line[name].take()));
     merged(json!({"lines": [merged(line, &json!({}))]}), &Value::from_iter(own))
 }
 

@@ -257,7 +257,7 @@ impl Year {
     }
 
     pub(super) async fn cancel_order(&mut self) -> Option<()> {
-        let order = self.pick_order(is_owed)?;
+        let order = self.pick_order(|lines| is_owed(lines) && !has_voucher(lines))?;
         for at in self.act_on_order(order, "return", json!({})).await {
             self.refund_rest(at);
         }
@@ -266,7 +266,8 @@ impl Year {
 
     /// Takes back all parcels of an order, and cancels the rest of it.
     pub(super) async fn take_back_order(&mut self) -> Option<()> {
-        let order = self.pick_order(|lines| lines.iter().any(|it| it.delivered > 0))?;
+        let has_parcel = |lines: &[&Sale]| lines.iter().any(|it| it.delivered > 0);
+        let order = self.pick_order(|lines| has_parcel(lines) && !has_voucher(lines))?;
         for at in self.act_on_order(order, "return", json!({"after_shipment": true})).await {
             let Sale { delivered: units, payment, .. } = self.sales[at];
             self.surrender(at, Surrender { units, after_shipment: true, restocks: true });
@@ -305,6 +306,11 @@ impl Year {
             }
         }
     }
+}
+
+/// Such an order comes back by changes, because its whole return may be refused.
+fn has_voucher(lines: &[&Sale]) -> bool {
+    lines.iter().any(|it| it.good == Good::Voucher && it.units() > 0)
 }
 
 fn is_owed(lines: &[&Sale]) -> bool {

@@ -79,7 +79,7 @@ impl Checkout {
     }
 
     fn check(&self) -> Result<(), CallError> {
-        let rule = if self.purchase.confirm {
+        let rule = if self.purchase.confirm == Some(true) {
             "a checkout confirms after the payment: leave out `confirmed`"
         } else if self.purchase.returns.is_some() {
             "a checkout takes no `returns`, because a declined payment would lose the old units: \

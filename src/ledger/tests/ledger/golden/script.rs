@@ -403,7 +403,14 @@ impl World {
         }
         let if_revision = self.revision(line, &name)?;
         let definition = World::definition(line)?;
-        Ok(Define { name, total: line.number("total")?, regions, definition, if_revision })
+        Ok(Define {
+            name,
+            total: line.number("total")?,
+            regions,
+            definition,
+            if_revision,
+            ..Define::default()
+        })
     }
 
     /// Reads `quota/floor` or `quota/floor/buckets`.

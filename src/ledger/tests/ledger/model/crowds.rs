@@ -35,6 +35,7 @@ impl Crowd {
             regions: BTreeMap::new(),
             definition: Definition { rules, ..Definition::default() },
             if_revision: None,
+            ..Define::default()
         });
         crowd.entry(0, vec![define]);
         crowd

@@ -102,6 +102,7 @@ impl Exchange {
                 regions: BTreeMap::new(),
                 definition: definition.clone(),
                 if_revision: None,
+                ..Define::default()
             }),
         );
         let Answer::Item { item, .. } = created else { panic!("not created: {created:?}") };

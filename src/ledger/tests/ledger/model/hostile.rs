@@ -198,7 +198,14 @@ fn command() -> BoxedStrategy<Command> {
     });
     let define = (item_name(), some(), plans(), definition(), prop::option::weighted(0.1, units()))
         .prop_map(|(name, total, regions, definition, if_revision)| {
-            Command::Define(Define { name, total, regions, definition, if_revision })
+            Command::Define(Define {
+                name,
+                total,
+                regions,
+                definition,
+                if_revision,
+                ..Define::default()
+            })
         });
     let mode = (item_name(), 0..6_u8).prop_map(|(name, n)| {
         let mode = if n == 0 {
@@ -372,6 +379,7 @@ pub(crate) fn break_a_law_and_resume() {
             regions: BTreeMap::new(),
             definition,
             if_revision: None,
+            ..Define::default()
         }),
         Command::AcceptStock(AcceptStock { to, from, sent: 4, floor_sent: 0 }),
         Command::Adjust(Adjust {

@@ -133,7 +133,8 @@ pub(super) fn command() -> BoxedStrategy<Command> {
     let total = || prop_oneof![3 => Just(Some(8)), 1 => some()];
     let spread = (item_name(), total(), regions(), definition(), shards()).prop_map(
         |(name, total, regions, definition, shards)| {
-            let define = Define { name, total, regions, definition, if_revision: None };
+            let define =
+                Define { name, total, regions, definition, if_revision: None, ..Define::default() };
             Command::DefineSpread(DefineSpread { define, shards })
         },
     );

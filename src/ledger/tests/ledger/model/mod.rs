@@ -110,6 +110,12 @@ impl Model {
         if item.definition == definition {
             return Ok(self.item(at, " replayed"));
         }
+        if item.definition.limit_per_buyer.is_some()
+            && definition.limit_per_buyer.is_none()
+            && define.drops.is_empty()
+        {
+            return no("undecided DroppedRule(Limit)");
+        }
         item.definition = definition;
         Ok(self.changed(at))
     }
@@ -204,6 +210,9 @@ impl Model {
             }
             self.live(at)?;
             return Ok(self.view(at) + " replayed");
+        }
+        if place.buyer.is_none() && item.definition.limit_per_buyer.is_some() {
+            return no("undecided Buyer");
         }
         grants(mode)?;
         self.within_limit(place, place.quantity)?;

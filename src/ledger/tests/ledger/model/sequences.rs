@@ -145,7 +145,14 @@ impl World {
             None => Some(3 + u64::from(pick[2] % 8)),
         };
         let definition = Definition { rules, limit_per_buyer: limit, ..Definition::default() };
-        Define { name, total, regions: BTreeMap::new(), definition, if_revision: None }
+        Define {
+            name,
+            total,
+            regions: BTreeMap::new(),
+            definition,
+            drops: if pick[3].is_multiple_of(3) { Vec::new() } else { vec![ItemRule::Limit] },
+            ..Define::default()
+        }
     }
 
     fn adjust(&self, pick: &[u8; 5], name: ItemName) -> Adjust {

@@ -156,6 +156,7 @@ impl World {
             regions: plans.iter().map(|(name, plan)| (name.to_string(), *plan)).collect(),
             definition,
             if_revision: None,
+            ..Define::default()
         };
         let region = |(name, plan)| Region { name, plan, closed: false };
         let bucket = |(shard, region)| Bucket { shard, region, ..Bucket::default() };

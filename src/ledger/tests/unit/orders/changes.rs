@@ -45,7 +45,9 @@ fn final_refusal_and_receipt_last_as_long_as_the_latest_line() {
     assert!(matches!(shop.refusal(refused.into()), Refusal::Final { .. }));
     assert!(matches!(shop.send(change.into()), Answer::Hold { replayed: true, .. }));
     assert_eq!((sold(&shop, &order), listed_ids(&shop.ledger)), (vec![0, 1], vec![order.id]));
+    // The void of the refusal leaves after its order.
     shop.reach_day(181);
+    shop.reach_day(182);
     let Figures { holds_sold, holds_ended, .. } = shop.ledger.figures();
     assert_eq!((holds_sold, holds_ended, listed_ids(&shop.ledger)), (0, 0, vec![]));
 }

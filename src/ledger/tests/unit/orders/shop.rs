@@ -211,7 +211,14 @@ impl OrderShop {
         lines: &str,
     ) -> Command {
         let ReturnOptions { write_off, after_shipment, .. } = how;
-        let returned = ReturnedUnits { hold, quantity: 1, units: None, write_off, after_shipment };
+        let returned = ReturnedUnits {
+            hold,
+            quantity: 1,
+            units: None,
+            write_off,
+            after_shipment,
+            ..ReturnedUnits::default()
+        };
         let mut order = self.order(buyer, lines);
         (order.cart.options.returns, order.cart.options.confirm) = (Some(returned.into()), true);
         order.whole()

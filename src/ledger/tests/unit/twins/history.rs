@@ -166,8 +166,14 @@ impl Market {
     /// Creates an item, or changes its rules.
     pub(super) fn define(&mut self, goods: Goods) {
         let (definition, regions) = (self.definition(goods), BTreeMap::new());
-        let mut define =
-            Define { name: goods.name(), total: None, regions, definition, if_revision: None };
+        let mut define = Define {
+            name: goods.name(),
+            total: None,
+            regions,
+            definition,
+            if_revision: None,
+            ..Define::default()
+        };
         if self.view(goods).is_some() {
             self.at_home(goods, Command::Define(define));
             return;

@@ -123,7 +123,11 @@ impl Twins {
         entry.batch.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
         let mut all = self.past.iter().chain(&entry.batch.commands);
         if all.all(|command| command.since() <= SchemaVersion(5)) {
-            entry.batch.commands.iter().zip(&running.0).for_each(assert_old_forms);
+            let calls = entry.batch.commands.iter().zip(&running.0);
+            // Only a shard with the rules of version 12 asks for a choice.
+            let is_old =
+                |answer: &Answer| !matches!(answer, Answer::Refused(Refusal::Undecided(_)));
+            calls.filter(|(_, answer)| is_old(answer)).for_each(assert_old_forms);
         }
         self.past.extend(entry.batch.commands);
         running.0

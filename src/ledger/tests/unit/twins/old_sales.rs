@@ -7,7 +7,8 @@ use super::*;
 impl Market {
     fn sell_spread(&mut self, key: &str) {
         let (name, key) = (Goods::Spread.name(), key.to_owned());
-        let place = Place { name, key, quantity: 3, ..Place::default() };
+        let buyer = Some(key.clone());
+        let place = Place { name, buyer, key, quantity: 3, ..Place::default() };
         for shard in (0..SHARDS).map(ShardId) {
             if let Answer::Hold { hold, .. } = self.send(shard, Command::Place(place.clone())) {
                 self.send(shard, confirm(hold.id, &place.key, None, false));
@@ -18,9 +19,10 @@ impl Market {
     fn change_retention(&mut self) {
         let (name, mut definition) = (Goods::Spread.name(), definition());
         definition.settings.sold_retention_ms = Some(self.below(3) * 7_200_000);
+        let drops = ItemRule::ALL.to_vec();
         self.at_home(
             Goods::Spread,
-            Command::Define(Define { name, definition, ..Define::default() }),
+            Command::Define(Define { name, definition, drops, ..Define::default() }),
         );
         self.configure_copies(&self.view(Goods::Spread).expect("it exists"));
     }

@@ -72,6 +72,7 @@ impl Scenario {
                 ..Definition::default()
             },
             if_revision: None,
+            ..Define::default()
         };
         let shards = BTreeMap::from([(region, vec![HOME, OTHER])]);
         Command::DefineSpread(DefineSpread { define, shards })

@@ -39,7 +39,14 @@ fn regional(version: SchemaVersion, plans: &[(&str, u64, u64)]) -> Shop {
     let shards = regions.keys().map(|name| (name.clone(), vec![HOME])).collect();
     let total = Some(quotas.values().sum());
     let definition = Definition::default();
-    let define = Define { name: item(CAMERA), total, regions, definition, if_revision: None };
+    let define = Define {
+        name: item(CAMERA),
+        total,
+        regions,
+        definition,
+        if_revision: None,
+        ..Define::default()
+    };
     let answer = shop.send(CAMERA, Command::DefineSpread(DefineSpread { define, shards }));
     let Answer::Item { item, .. } = answer else { panic!("{answer:?}") };
     gather(&mut shop.0, item.item_ref(), &quotas);

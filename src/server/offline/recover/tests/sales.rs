@@ -51,8 +51,14 @@ impl Shop {
         shop.pass(WallClock::system().now().0 - age_ms);
         for number in 0..3 {
             let (name, definition, regions) = (item(number), definition.clone(), BTreeMap::new());
-            let define =
-                Define { name, total: Some(total), regions, definition, if_revision: None };
+            let define = Define {
+                name,
+                total: Some(total),
+                regions,
+                definition,
+                if_revision: None,
+                ..Define::default()
+            };
             shop.send(number, Command::Define(define));
         }
         shop
@@ -239,7 +245,14 @@ fn pause_window_limit_and_waiting_list_do_not_refuse_a_paid_sale() {
     let (name, regions) = (item(0), BTreeMap::new());
     shop.send(
         0,
-        Command::Define(Define { name, total: None, regions, definition, if_revision: None }),
+        Command::Define(Define {
+            name,
+            total: None,
+            regions,
+            definition,
+            if_revision: None,
+            ..Define::default()
+        }),
     );
     shop.send(0, Command::SetMode(SetMode { name: item(0), mode: Mode::Paused }));
     assert_eq!(counts(&shop.recover(&[place(0, "ann", 2), waits[1].clone()])), ([0, 0, 2], vec![]));
@@ -369,7 +382,14 @@ fn no_hold_gives_way_for_units_that_another_regions_floor_keeps() {
     let regions = BTreeMap::from([("eu".into(), plan(1, 0)), ("us".into(), plan(5, 5))]);
     let shards = regions.keys().map(|name: &String| (name.clone(), vec![HOME])).collect();
     let definition = Definition::default();
-    let define = Define { name: item(4), total: Some(6), regions, definition, if_revision: None };
+    let define = Define {
+        name: item(4),
+        total: Some(6),
+        regions,
+        definition,
+        if_revision: None,
+        ..Define::default()
+    };
     shop.send(4, Command::DefineSpread(DefineSpread { define, shards }));
     let in_europe = |buyer, units| Place { region: Some("eu".into()), ..place(4, buyer, units) };
     let id = shop.hold(&in_europe("x", 1));

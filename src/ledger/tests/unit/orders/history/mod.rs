@@ -189,6 +189,19 @@ fn filed_key_keeps_its_verdict_and_an_abandoned_one_is_forgotten() {
 
 /// The gate prevents this log. A restarted replica must still find the same record for the key.
 #[test]
+fn repeat_of_a_refused_change_seeks_its_filed_refusal() {
+    let mut shop = FilingShop::new();
+    let (order, _) = shop.sell("ann", "a");
+    let change = ChangeOrder { is_final: true, ..shop.change(&order, "b", "") };
+    assert!(matches!(shop.refusal(change.clone().into()), Refusal::Final { .. }));
+    shop.reach_day(92);
+    assert_eq!(shop.rows(), 2);
+    shop.recall(&shop.row_of(&order));
+    let uses = shop.ledger.history().use_by_command(&change.into());
+    assert!(matches!(uses.absent[..], [crate::shop::history::Sought::Key(_)]), "{uses:?}");
+}
+
+#[test]
 fn recalled_sale_takes_no_key_from_a_newer_one_and_counts_against_no_limit() {
     let mut shop = FilingShop::new();
     shop.send(definition_of("a", None, definition()));

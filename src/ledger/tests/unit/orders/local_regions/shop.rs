@@ -161,12 +161,19 @@ impl CameraShop {
     fn returned(&self, back: Back) -> ReturnedUnits {
         let hold = self.purchases[back.purchase].lines[back.line];
         let ReturnOptions { write_off, after_shipment, .. } = back.options;
-        ReturnedUnits { hold, quantity: back.units, units: None, write_off, after_shipment }
+        ReturnedUnits {
+            hold,
+            quantity: back.units,
+            units: None,
+            write_off,
+            after_shipment,
+            ..ReturnedUnits::default()
+        }
     }
 
     fn change(&self, order: &HoldView, back: Option<Back>, wishes: &[Wish]) -> Command {
         let changed = |back| {
-            let ReturnedUnits { hold, quantity, units, write_off, after_shipment } =
+            let ReturnedUnits { hold, quantity, units, write_off, after_shipment, .. } =
                 self.returned(back);
             let line = LineSelector::Hold(hold);
             ChangedUnits { line, quantity, units, write_off, after_shipment }
