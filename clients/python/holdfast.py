@@ -477,8 +477,10 @@ class ItemDefinition(TypedDict, total=False):
     buckets: int
     regions: dict[str, Region]
     metadata: dict[str, str]
-    # Unlike the other rules, these are kept when they are absent. 0 removes the retention.
+    # Unlike the other rules, these are kept when they are absent. 0 removes a time.
     sold_retention_ms: int
+    # How long a sale counts against `limit_per_buyer`; by default until the item is closed.
+    limit_period_ms: int
     ships: bool
     local_regions: bool
 
@@ -516,6 +518,7 @@ class Item:
     collapsed: bool = False
     # True if all regions are kept on the item's home shard.
     local_regions: bool = False
+    limit_period_ms: int | None = None
 
 
 class Row(TypedDict, total=False):

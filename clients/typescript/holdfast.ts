@@ -254,6 +254,8 @@ export interface ItemDefinition {
   draw?: { source: string };
   /** Remembers sales longer than the cluster does. It is kept when absent, and 0 removes it. */
   sold_retention_ms?: number;
+  /** Counts a sale against the limit only for so long. It is kept when absent; 0 removes it. */
+  limit_period_ms?: number;
   /** `false` keeps new sales off the lists of things to ship. It is kept when absent. */
   ships?: boolean;
   /** Keeps all regions on the item's home shard. It is kept when absent. */

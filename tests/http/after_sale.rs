@@ -16,6 +16,7 @@ struct Counter {
 impl Counter {
     async fn open(uses_batches: bool) -> Counter {
         let counter = Counter { shop: Shop::selling("bag", 10).await, uses_batches };
+        counter.shop.backend.forget_old_sales();
         counter.put("mug", json!({"total": 10, "limit_per_buyer": 6})).await;
         counter
             .put("set", json!({"total": 10, "includes": [{"item": "mug", "quantity": 2}]}))
@@ -129,10 +130,14 @@ async fn every_call_after_the_sale_has_one_effect_when_it_is_repeated_a_day_late
                     has(&counter.send(op, &bag, "all", json!({})).await, json!({"sold": 0}));
                 }
             }
-            has(&counter.exchange(&mugs, "gift", parcel.clone()).await, json!({"state": "sold"}));
+            let gift = counter.exchange(&mugs, "gift", parcel.clone()).await;
+            has(&gift, json!({"state": "sold"}));
             pass(DAY_MS - 1);
             is_problem(&counter.exchange(&mugs, "gift", parcel.clone()).await, "hold-confirmed");
             assert_eq!(counter.shop.stock("mug").await, (7, 0, 3));
+            for sale in [&mugs, &gift] {
+                counter.send("ship", sale, "-", json!({})).await;
+            }
             pass(91 * DAY_MS);
             for item in ["mug", "bag"] {
                 let list = counter.shop.get(&format!("/v1/holds?item={item}")).await;

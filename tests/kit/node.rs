@@ -109,6 +109,11 @@ impl LedgerBackend {
         state.apply(&packed(Command::Advance));
     }
 
+    /// Makes an operator's choice to forget old sales.
+    pub fn forget_old_sales(&self) {
+        self.state().apply(&packed(kit::set_history(0)));
+    }
+
     /// Does a leader's duty for a cart whose lines have ended, so that it can be forgotten.
     pub fn finish_cart(&self, id: &str) {
         let (cart, tenant) = (id.parse().expect("a hold's id"), "default".to_owned());

@@ -17,8 +17,9 @@ use crate::response::decode;
 use crate::{CliError, GlobalArgs};
 
 const LIMITS: &str = "/admin/v1/limits";
-const FORGOTTEN: &str =
-    "A forgotten sale cannot be returned, and no longer counts against a buyer's limit";
+const FORGOTTEN: &str = "A forgotten sale cannot be returned, and its key can buy again";
+const KEEPS_EVERY_SALE: &str = "there is no history, so every sale stays in memory, however old. \
+    File old sales with --history 3660d, or forget them with --history off";
 const SHORTER_HISTORY: &str = "Sales and adjustments that are older than the new history are \
     forgotten for good. Those sales cannot be returned, and `item receive` no longer recognises \
     those delivery notes, so it asks for the --date of new ones";
@@ -33,8 +34,8 @@ pub(crate) struct LimitsArgs {
     #[arg(long, value_name = "N", group = "change",
         value_parser = clap::value_parser!(u64).range(1..=ITEMS_PER_SHARD_MAX))]
     items_per_shard: Option<u64>,
-    /// How long a sale stays in memory and counts against its buyer's limit, like 14d. Older sales
-    /// are filed, or without history forgotten for good.
+    /// How long a sale stays in memory, like 14d. Older sales are filed. Without history, a time
+    /// below 90d forgets them for good.
     #[arg(long, value_name = "TIME", group = "change", value_parser = retention_ms)]
     sold_retention: Option<u64>,
     /// The age up to which filed sales are kept on disk, like 3660d, or off. Older ones are
@@ -44,7 +45,7 @@ pub(crate) struct LimitsArgs {
     /// Show the new limits and their effects on old sales, without changing anything.
     #[arg(long, requires = "change")]
     dry_run: bool,
-    /// Do not ask first. A script needs this only to forget sales in a cluster with history.
+    /// Do not ask first. A script needs this only to forget sales that were kept so far.
     #[arg(long)]
     yes: bool,
 }
@@ -55,6 +56,7 @@ pub(crate) struct LimitsView {
     items_per_shard: u64,
     pub(crate) sold_retention_ms: u64,
     pub(crate) history_ms: u64,
+    pub(crate) keeps_every_sale: bool,
     sales_to_forget: Option<u64>,
     sales_to_file: Option<u64>,
     filed_to_forget: Option<u64>,
@@ -143,9 +145,11 @@ impl LimitsView {
     fn confirm(&self, before: &LimitsView, console: Console) -> Result<(), CliError> {
         let effects = String::from_iter(self.effects("would be").into_iter().map(|it| it + "\n"));
         let is_shorter = self.history_ms < before.history_ms;
+        let has_lasting_sales =
+            before.keeps_every_sale || self.history_ms.max(before.history_ms) > 0;
         if self.filed_to_forget.unwrap_or(0) > 0 {
             prompt::require_yes(console, &format!("{effects}{SHORTER_HISTORY}"))
-        } else if self.sales_to_forget > Some(0) && self.history_ms.max(before.history_ms) > 0 {
+        } else if self.sales_to_forget > Some(0) && has_lasting_sales {
             prompt::require_yes(console, &format!("{effects}{FORGOTTEN}"))
         } else if let Some(sales @ 1..) = self.sales_to_forget {
             let sales = grouped(sales as f64);
@@ -168,6 +172,9 @@ impl LimitsArgs {
             let body = client.get(LIMITS).await?.body;
             let limits: LimitsView = decode(&body)?;
             console.data(&body, || table_of(&limits));
+            if limits.keeps_every_sale {
+                console.message(KEEPS_EVERY_SALE);
+            }
             return check_equal(&limits);
         }
         let change = without_nulls(json!({

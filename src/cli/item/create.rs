@@ -220,7 +220,11 @@ fn difference(
         set.push_str(&format!(" --local-regions={wanted}"));
     }
     set.extend(requested.get("includes").and_then(|_| compare_parts(&wanted, &has, &mut all)));
-    set.extend(compare_retention(&wanted, &has, &mut all));
+    let period =
+        compare_time("--limit-period", wanted.limit_period_ms, has.limit_period_ms, &mut all);
+    let retention =
+        compare_time("--sold-retention", wanted.sold_retention_ms, has.sold_retention_ms, &mut all);
+    set.extend(period.into_iter().chain(retention));
     for (name, requested) in &wanted.metadata {
         let is = has.metadata.get(name);
         if is != Some(requested) {
@@ -264,17 +268,16 @@ fn compare_parts(
     Some(flags)
 }
 
-/// Compares the retention of sales, if the request specifies it. Returns the flag that sets it.
-fn compare_retention(
-    requested: &ItemDefinition,
-    found: &ItemInfo,
+/// Compares a time that 0 removes, if the request specifies it. Returns the flag that sets it.
+fn compare_time(
+    flag: &str,
+    requested_ms: Option<u64>,
+    found_ms: Option<u64>,
     all: &mut Difference,
 ) -> Option<String> {
-    let has = found.sold_retention_ms;
-    let wanted = requested.sold_retention_ms.filter(|ms| *ms != has.unwrap_or(0))?;
-    let wanted = exact_span(wanted);
-    all.add("--sold-retention", &wanted, Some(&json!(has.map(exact_span))));
-    Some(format!(" --sold-retention {wanted}"))
+    let wanted = exact_span(requested_ms.filter(|ms| *ms != found_ms.unwrap_or(0))?);
+    all.add(flag, &wanted, Some(&json!(found_ms.map(exact_span))));
+    Some(format!(" {flag} {wanted}"))
 }
 
 /// Compares buckets and regions, if the request specifies them.

@@ -25,6 +25,8 @@ use crate::output::{Console, progress};
 use crate::request::{availability_path, for_each_listed};
 
 const COUNT_HEADER: [&str; 4] = ["item", "on_hand", "shipped", "revision"];
+/// The number of rare rules, which are the last of [`COLUMNS`].
+const OPTIONAL_RULES: usize = 3;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
@@ -61,19 +63,20 @@ impl ExportArgs {
     }
 }
 
-/// Returns the columns and the rows. [`DETAIL_COLUMNS`] and each of the last two rules are left
-/// out if no item has a value in them.
+/// Returns the columns and the rows. [`DETAIL_COLUMNS`] and each of the [`OPTIONAL_RULES`] are
+/// left out if no item has a value in them.
 fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>) {
     let rules = COLUMNS[1..].iter().map(|column| column.name);
     let mut header: Vec<_> =
         ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect();
-    let first = header.len() - 2;
+    let first = header.len() - OPTIONAL_RULES;
     header.extend(DETAIL_COLUMNS);
     // These rules move to the end, so that they shift no column that a script reads by position.
-    header[first..].rotate_left(2);
-    rows.iter_mut().for_each(|row| row[first..].rotate_left(2));
-    let end = header.len();
-    for optional in [end - 1..end, end - 2..end - 1, first..end - 2] {
+    header[first..].rotate_left(OPTIONAL_RULES);
+    rows.iter_mut().for_each(|row| row[first..].rotate_left(OPTIONAL_RULES));
+    let details = first..first + DETAIL_COLUMNS.len();
+    let rules = (details.end..header.len()).rev().map(|at| at..at + 1);
+    for optional in rules.chain([details]) {
         if rows.iter().all(|row| row[optional.clone()].iter().all(Value::is_null)) {
             rows.iter_mut().for_each(|row| drop(row.drain(optional.clone())));
             header.drain(optional);

@@ -89,7 +89,8 @@ pub(super) enum ItemVerb {
     /// Use --dry-run first and read its notes: they name rows that may put the wrong units on sale.
     ///
     /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
-    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms, holdfast_ships.
+    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms, holdfast_ships,
+    /// limit_period_ms.
     ///
     /// For a shop's own file, name its columns with --column. The refusal of an export of Shopify,
     /// WooCommerce, Square or Magento prints the flags that it needs.
@@ -277,6 +278,7 @@ pub(super) struct ItemArg {
 const DEFINITION: &[&str] = &[
     "hold",
     "limit_per_buyer",
+    "limit_period_ms",
     "buyer_required",
     "sale",
     "metadata",

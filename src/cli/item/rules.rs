@@ -32,6 +32,10 @@ pub(crate) struct RuleArgs {
     /// Maximum units held or sold per buyer and region. Each hold then needs a buyer.
     #[arg(long, value_name = "UNITS", value_parser = quantity)]
     limit_per_buyer: Option<u64>,
+    /// Count a sale against the limit only for this long, like 30d. With 0, as by default, it
+    /// counts until the item is closed.
+    #[arg(long, value_name = "TIME", value_parser = retention_ms)]
+    limit_period: Option<u64>,
     /// Refuse holds that name no buyer, also without a limit; --buyer-required=false ends that.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
@@ -50,9 +54,8 @@ pub(crate) struct RuleArgs {
     /// Needs a future --opens-at, and cannot be undone.
     #[arg(long, value_name = "TEXT", value_parser = super::draw::source)]
     draw_source: Option<String>,
-    /// Keep each sale in memory for at least this long, like 400d, so that it counts against its
-    /// buyer. With 0, only the cluster's retention applies. Older sales are filed; without history,
-    /// they are forgotten for good and cannot be returned.
+    /// Keep each sale in memory for at least this long, like 400d, and so on the item's lists. With
+    /// 0, only the cluster's retention applies.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
     /// Keep the item off pick lists, as for a ticket or a gift card. The return of a whole order
@@ -130,6 +133,9 @@ impl RuleArgs {
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
         }
+        if let Some(ms) = self.limit_period {
+            definition.insert("limit_period_ms".to_owned(), json!(ms));
+        }
         if let Some(ms) = self.sold_retention {
             definition.insert("sold_retention_ms".to_owned(), json!(ms));
         }
@@ -180,6 +186,7 @@ mod tests {
             max_extends: None,
             max_lifetime_ms: None,
             limit_per_buyer: None,
+            limit_period: None,
             buyer_required: None,
             waiting: WaitingArgs::default(),
             includes: IncludesArgs::default(),

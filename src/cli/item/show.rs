@@ -30,9 +30,12 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     }
     let mut items = list_in(&list).to_vec();
     for item in &mut items {
-        let ItemInfo { includes, sold_retention_ms, .. } = decode_item(item)?;
+        let ItemInfo { includes, sold_retention_ms, limit_period_ms, .. } = decode_item(item)?;
         if !includes.is_empty() {
             item["includes"] = json!(spelled(&includes));
+        }
+        if let Some(period_ms) = limit_period_ms {
+            item["limit_period"] = exact_span(period_ms).into();
         }
         if let Some(retention_ms) = sold_retention_ms {
             item["sold_retention"] = exact_span(retention_ms).into();
@@ -40,6 +43,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     }
     console.data(&list, || {
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
+        columns.extend(present(&items, &["limit_period"]));
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
         columns.extend(present(&items, &["sold_retention", "ships", "collapsed", "local_regions"]));
         rows(&items, &columns)

@@ -24,15 +24,22 @@ pub(super) async fn notes(global: &GlobalArgs, cluster: &NodeView) -> Vec<Status
             "holdfast cluster limits --history 3660d",
         )
     });
+    let keeping = (limits.keeps_every_sale && cluster.retained_records.is_some()).then(|| {
+        warning(
+            "the cluster has no history, so it keeps every sale in memory",
+            "its memory grows with each sale",
+            "holdfast regroup, or with one shard: holdfast cluster limits --history 3660d",
+        )
+    });
     let unshipped = match read::<LimitsView>(global, "/admin/v1/limits?unshipped=true").await {
         Ok(limits) => limits.unshipped.map(|items| {
             let items = escape_controls(&items.text());
             warning(
                 &format!("unshipped sales will soon count as shipped: {items}"),
-                "these items were never counted, so a sale leaves the list to ship when its \
-                 retention ends",
-                "report the shipments, or keep the sales for longer: holdfast item set ITEM \
-                 --tenant NAME --sold-retention TIME",
+                "no parcel was ever reported and these items were never counted, so a sale leaves \
+                 the list to ship when its retention ends",
+                "report a parcel with `holdfast order ship`, or keep the sales for longer: \
+                 holdfast item set ITEM --tenant NAME --sold-retention TIME",
             )
         }),
         Err(CallError::Refused(problem)) if problem.status == 400 => None,
@@ -42,5 +49,5 @@ pub(super) async fn notes(global: &GlobalArgs, cluster: &NodeView) -> Vec<Status
             "holdfast hold list --unshipped",
         )),
     };
-    forgetting.into_iter().chain(unshipped).map(as_note).collect()
+    forgetting.into_iter().chain(keeping).chain(unshipped).map(as_note).collect()
 }

@@ -6,6 +6,10 @@
 //! Schema version 7 keeps all sales behind an unshipped one. Version 8 would forget those at once,
 //! and history can be turned on only afterwards. A shard that has such sales therefore begins
 //! version 8 with a *grace period*, in which it retains each old sale and `Archive` takes none.
+//!
+//! A forgotten key buys again. Under `Rule::ForgettingNeedsChoice`, a shard without history
+//! therefore keeps every sale in that way, until an operator sets a history, turns it off, or
+//! shortens the retention.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +28,10 @@ pub const SOLD_RETENTION_MS_MAX: u64 = 3_660 * 86_400_000;
 /// The length of the grace period, in days. Part of the rules of schema version 8.
 const GRACE_DAYS: u64 = 7;
 
+/// The default retention, in ms. A shorter one is a choice to forget. Part of the rules of schema
+/// version 12.
+const USUAL_RETENTION_MS: u64 = 90 * 86_400_000;
+
 /// New limits. An absent one stays as it is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitChange {
@@ -33,6 +41,14 @@ pub struct LimitChange {
     /// The age up to which a sale is filed instead of forgotten. Zero ends the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_ms: Option<u64>,
+}
+
+impl LimitChange {
+    /// Returns whether the limits say what becomes of old sales.
+    pub fn decides_on_old_sales(self) -> bool {
+        self.history_ms.is_some()
+            || self.sold_retention_ms.is_some_and(|ms| ms < USUAL_RETENTION_MS)
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -59,6 +75,8 @@ pub struct ShardCapacity {
     /// The least retention of sales: that of receipts.
     pub sold_retention_ms_min: u64,
     pub history_ms: u64,
+    /// Whether no sale leaves memory, because there is no history and nobody has chosen to forget.
+    pub keeps_every_sale: bool,
 }
 
 impl Ledger {
@@ -120,8 +138,18 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn is_in_grace(&self) -> bool {
-        self.limits.get().0.grace_until.is_some_and(|until| self.now().0 < until)
+    pub(crate) fn keeps_every_sale(&self) -> bool {
+        let sold_retention_ms = Some(self.sold_retention_ms());
+        let limits = LimitChange { sold_retention_ms, ..self.limits.get().0.set };
+        self.follows(Rule::ForgettingNeedsChoice)
+            && self.history_ms() == 0
+            && !limits.decides_on_old_sales()
+    }
+
+    /// Returns whether old sales stay in memory, because history may yet begin.
+    pub(crate) fn awaits_choice(&self) -> bool {
+        let is_in_grace = self.limits.get().0.grace_until.is_some_and(|until| self.now().0 < until);
+        is_in_grace || self.keeps_every_sale()
     }
 
     /// Returns the operator's warning if [`Rule::SalesAreRetainedAlone`] would begin with a grace
@@ -167,6 +195,7 @@ impl Ledger {
             sold_retention_ms: self.sold_retention_ms(),
             sold_retention_ms_min: self.context.settings.receipt_retention_ms,
             history_ms: self.history_ms(),
+            keeps_every_sale: self.keeps_every_sale(),
         }
     }
 

@@ -23,7 +23,7 @@
 //! | 9 | counts of exchanged units, notes of erased lines, parcels with lines that never ship |
 //! | 10 | local regions, moved quotas, protected deliveries, counts of a collapsed item's sales |
 //! | 11 | counts of local regions, regions in joint adjustments |
-//! | 12 | refusals that name a choice, refused changes as voids, pauses that a close keeps |
+//! | 12 | refusals that name a choice, lasting limits and keys, the first report of a parcel |
 
 use std::fmt;
 

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::prelude::*;
 use crate::events::MovementKind;
 use crate::format::page::value;
+use crate::holds::item::AdjustmentRecord;
 use crate::holds::item::adjustments::RecordedChange;
 use crate::holds::item::lookup::first_bucket;
 
@@ -131,17 +132,27 @@ impl AdjustMany {
         NameRef { tenant: &self.tenant, item: &change.item }
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = NameRef<'_>> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = NameRef<'_>> {
         self.changes.iter().map(|change| self.name_of(change))
     }
 
     /// Answers a request whose key any of its items knows.
     fn check_key(&self, ledger: &Ledger) -> Checked<()> {
         let items = self.names().filter_map(|name| ledger.named(name));
+        let receipts = items.filter_map(|(_, item)| ledger.known_adjustment(item, "", &self.key));
+        self.check_receipts(receipts, ledger)
+    }
+
+    /// Answers a request whose key has these receipts, unless there are none.
+    pub(crate) fn check_receipts<'a>(
+        &self,
+        receipts: impl IntoIterator<Item = &'a AdjustmentRecord>,
+        ledger: &Ledger,
+    ) -> Checked<()> {
         let request = self.hash();
         let mut conflict = None;
         let mut refusal = None;
-        for known in items.filter_map(|(_, item)| ledger.known_adjustment(item, "", &self.key)) {
+        for known in receipts {
             if matches!(known.change, RecordedChange::Joint(_, hash) if hash == request) {
                 return answer_now(self.answer(ledger, true));
             }

@@ -86,6 +86,7 @@ impl Handler for Configure {
                 item.record.invariant_broken = false;
             }
         }
+        ledger.schedule_forgetting_of(key);
         ledger.apply_layout(key, &configure.regions, configure.layout.clone());
         match ledger.items.get(&key) {
             Some(item) => Answer::Copy(ledger.copy_state(key, item)),

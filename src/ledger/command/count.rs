@@ -70,9 +70,7 @@ impl Handler for Count {
         let Count { if_revision, report, .. } = *count;
         let (key, item) = ledger.item_at_home(&count.name)?;
         if let Some(known) = ledger.known_adjustment(item, "", &count.key) {
-            known.check_not_refused()?;
-            check_retry(count.conflict_with(known))?;
-            return ledger.item_unchanged(key);
+            return count.repeat(key, known, ledger);
         }
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         let bucket = ledger.live_bucket(first_bucket(key))?;
@@ -150,6 +148,18 @@ impl Count {
             require(units.unwrap_or(0).unsigned_abs() <= QUANTITY_MAX, field, rule)?;
         }
         Ok(())
+    }
+
+    /// Answers a count whose key has this receipt.
+    pub(crate) fn repeat<T>(
+        &self,
+        key: ItemRef,
+        known: &AdjustmentRecord,
+        ledger: &Ledger,
+    ) -> Checked<T> {
+        known.check_not_refused()?;
+        check_retry(self.conflict_with(known))?;
+        ledger.item_unchanged(key)
     }
 
     /// Returns the first field in which the count differs from the receipt of its key.

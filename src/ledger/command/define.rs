@@ -85,11 +85,13 @@ impl Handler for Define {
 
 impl Define {
     /// Returns the new definition of an existing item. A caller that does not know of the item's
-    /// retention must not make it forget its sales, and likewise for `ships` and `local_regions`.
+    /// retention must not make it forget its sales, and likewise for the settings after it.
     fn definition_for(&self, item: &StoredItem) -> Definition {
         let mut definition = self.definition.clone();
         let retention = &mut definition.settings.sold_retention_ms;
         *retention = retention.or(item.settings().sold_retention_ms);
+        let period = &mut definition.settings.limit_period_ms;
+        *period = period.or(item.settings().limit_period_ms);
         definition.settings.ships = definition.settings.ships.or(item.settings().ships);
         let local_regions = &mut definition.settings.local_regions;
         *local_regions = local_regions.or(item.settings().local_regions);

@@ -1,4 +1,5 @@
-//! A *final* release or void: its key is remembered as long as a sale, so a refund may follow.
+//! A *final* release or void: its key is remembered for a retention of sales from now on, so a
+//! refund may follow. Before `Rule::EndedKeyIsKept`, no other end outlasted its receipts.
 //!
 //! Both also make an earlier release or void final. The end of an order is always final.
 

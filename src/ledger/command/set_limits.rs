@@ -39,7 +39,7 @@ impl Handler for SetLimits {
             require(ledger.keeps_tenants_whole(), "history_ms", "needs a cluster with --shop")?;
         }
         let is_known = history_ms
-            .is_none_or(|new| new == ledger.history_ms() && !ledger.is_in_grace())
+            .is_none_or(|new| new == ledger.history_ms() && !ledger.awaits_choice())
             && items_max.is_none_or(|new| new == items)
             && sold_retention_ms.is_none_or(|new| new == ledger.sold_retention_ms());
         if is_known { answer_now(Answer::Noted) } else { Ok(()) }

@@ -76,6 +76,7 @@ impl Handler for SetMode {
             item.record.mode = plan.mode;
             item.revise_copies();
         }
+        ledger.schedule_forgetting_of(plan.item);
         ledger.answer_item(plan.item, false, false)
     }
 }

@@ -165,6 +165,7 @@ impl Ledger {
         let ShipPlan { at, parts } = plan;
         let answer = self.change_at(at, Some(&parts), |_| {});
         self.schedule_forgetting(at.bucket);
+        self.note_parcel(at.bucket);
         answer
     }
 }

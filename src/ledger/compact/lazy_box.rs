@@ -11,6 +11,10 @@ pub(crate) trait Empty: Default + 'static {
 pub(crate) struct LazyBox<T>(Option<Box<T>>);
 
 impl<T> LazyBox<T> {
+    pub(crate) const fn new() -> LazyBox<T> {
+        LazyBox(None)
+    }
+
     /// Borrows the value without allocating it.
     pub(crate) fn allocated(&mut self) -> Option<&mut T> {
         self.0.as_deref_mut()

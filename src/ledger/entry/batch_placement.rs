@@ -366,6 +366,10 @@ impl Ledger {
         if item.is_bundle() {
             return true;
         }
+        // Some of a buyer's sales may no longer count.
+        if item.limit_period_ms().is_some() {
+            return true;
+        }
         self.context.waiting.has(bucket.key)
     }
 }
@@ -425,7 +429,7 @@ impl Bucket {
             return None;
         }
         let Some(limit) = run.limit else { return Some(Allowance::Unlimited) };
-        let usage = if let Some(hash) = hashes.buyer
+        let mut usage = if let Some(hash) = hashes.buyer
             && let Some(buyer) = buyer
             && let Some(records) = records
         {
@@ -434,6 +438,8 @@ impl Bucket {
         } else {
             BuyerUnits::NONE
         };
+        let filed = buyer.map_or(0, |buyer| self.filed_units_of(self.region, buyer, context));
+        usage.sold = usage.sold.saturating_add(filed);
         check_limit(limit, usage, quantity).ok().map(Allowance::Left)
     }
 

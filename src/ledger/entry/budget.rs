@@ -64,6 +64,8 @@ impl Ledger {
     /// Switches this shard to the rules of a newer version.
     fn switch_rules(&mut self, newer: SchemaVersion) {
         let had_pools = self.follows(Rule::LocalBucketsArePooled);
+        let had_lasting_limits = self.follows(Rule::LimitOutlastsRetention);
+        let kept_unshipped = self.follows(Rule::UnshippedSaleStays);
         self.rules_version.update(&mut self.context, |version| *version = newer);
         if self.follows(Rule::LocalBucketsArePooled) && !had_pools {
             self.begin_pools();
@@ -71,6 +73,12 @@ impl Ledger {
         if self.follows(Rule::SalesAreRetainedAlone) && !self.context.retains_sales_alone {
             self.context.retains_sales_alone = true;
             self.begin_grace();
+        }
+        if self.follows(Rule::LimitOutlastsRetention) && !had_lasting_limits {
+            self.begin_limit_periods();
+        }
+        if self.follows(Rule::UnshippedSaleStays) && !kept_unshipped {
+            self.note_earlier_parcels();
         }
         // An unshipped sale may have stopped the timer of its bucket.
         let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);

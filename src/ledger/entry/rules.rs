@@ -214,6 +214,21 @@ rules! {
         SoldBundlesGuardTheirParts,
         /// Before, closing a paused item allowed edits, exchanges and extensions again.
         CloseKeepsPause,
+        /// Before, the unshipped sale of an untracked item counted as shipped after its retention,
+        /// even if its shop reported parcels.
+        UnshippedSaleStays,
+        /// Before, a sale counted against its buyer's limit only while it was in memory.
+        LimitOutlastsRetention,
+        /// Before, an adjustment lost its key after the retention of receipts.
+        AdjustmentKeepsKey,
+        /// Before, a released hold or a void was forgotten with its receipts, unless it was final.
+        EndedKeyIsKept,
+        /// Before, an expired order was renewed unasked after its receipts, and was never filed.
+        ExpiredOrderStaysExpired,
+        /// Before, a shard without history forgot old sales although nobody had chosen that.
+        ForgettingNeedsChoice,
+        /// Before, the units that a line gave back to a dormant bucket first covered a shortage.
+        CollapsedPoolNetsCredit,
     }
 }
 

@@ -109,11 +109,12 @@ keys! {
         /// The most due holds that one log entry expires, beyond those that its commands need.
         /// Limits the stall when a million holds expire in one second.
         sweep_max: u32 = 512, integer(1, 65_536);
-        /// How long an idempotency key is remembered after the longest possible lifetime of its
-        /// hold. A client that retries later may buy twice.
+        /// How long the receipts of a hold, and the key of an expired single hold, are remembered
+        /// after its longest possible lifetime. Such a key can then buy again.
         receipt_retention_ms: u64 = DAY_MS, integer(MINUTE_MS, 366 * DAY_MS);
-        /// How long a sale stays in memory, before it is filed or, without history, forgotten. At
-        /// least `receipt_retention_ms`. `holdfast cluster limits` changes it in a running cluster.
+        /// How long a sale stays in memory, before it is filed. Without history, a time below 90
+        /// days lets it be forgotten. At least `receipt_retention_ms`. `holdfast cluster limits`
+        /// changes it in a running cluster.
         sold_retention_ms: u64 = 90 * DAY_MS, integer(MINUTE_MS, 3660 * DAY_MS);
     }
 

@@ -48,6 +48,7 @@ struct SearchOccasion {
     period: u64,
     sold_retention_ms: u64,
     history_ms: u64,
+    keeps_every_sale: bool,
 }
 
 /// The task that files or forgets rows. Every node runs one per shard.
@@ -89,6 +90,7 @@ impl Archiver {
             period: ledger.now().0 / SEARCH_EVERY_MS,
             sold_retention_ms: ledger.capacity().sold_retention_ms,
             history_ms: ledger.capacity().history_ms,
+            keeps_every_sale: ledger.capacity().keeps_every_sale,
         })
     }
 

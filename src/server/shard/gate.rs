@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use super::admission::{GateAdmission, may_gain_draw};
 use super::call::{GateLane, Lanes, QueuedStatement, ReplyBuffer};
 use super::fence::Fence;
-use super::history::{MAY_BE_FILED, key_of_archive, outcome_of, use_by};
+use super::history::{MAY_BE_FILED, concerns_history, key_of_archive, outcome_of, use_by};
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
@@ -302,7 +302,7 @@ impl Gate {
             return GateDecision::Join(key);
         }
         let is_catching_up = state.applied.map(|at| at.leader) != may_propose.ok();
-        if (is_catching_up || state.ledger.history().is_in_use())
+        if (is_catching_up || concerns_history(command, &state.ledger))
             && let Some(decision) = self.judge_history(command, state, is_catching_up)
         {
             return decision;
@@ -349,7 +349,7 @@ impl Gate {
             return reply(Outcome::Overloaded);
         }
         let uses = use_by(command, ledger);
-        let may_leave = (uses.names_retained && ledger.history().is_in_use())
+        let may_leave = (uses.names_retained && ledger.history().may_file())
             || (is_catching_up && ledger.history().may_be_outdated(&uses, state.time()));
         if self.replica.to_look_up(&uses, ledger).next().is_some() {
             reply(MAY_BE_FILED)

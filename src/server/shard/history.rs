@@ -34,14 +34,16 @@ impl Statement {
         }
     }
 
-    /// Answers a read from the row of its record. Returns `None` for a change.
+    /// Answers a read, or the repeat of an adjustment, from its row. Returns `None` for a change.
     pub(crate) fn read_from(&self, hit: &FiledHit, ledger: &Ledger) -> Option<Outcome> {
         let history = ledger.history();
         match self {
             Statement::Query { query, .. } => Some(Outcome::Found(history.answer(query, hit))),
             Statement::Command(PackedCommand::Place(_)) => None,
             Statement::Command(PackedCommand::Other(command)) => {
-                let Command::ReadLine(read) = &**command else { return None };
+                let Command::ReadLine(read) = &**command else {
+                    return history.answer_adjustment(command, hit).map(Outcome::Answered);
+                };
                 Some(Outcome::Answered(history.answer_line(&read.0, hit)))
             }
         }
@@ -71,6 +73,14 @@ pub(super) fn outcome_of(query: &Query, replica: &Replica, ledger: &Ledger) -> O
             && !ledger.history().is_empty()
             && replica.to_look_up(&ledger.history().use_by_query(query), ledger).next().is_some();
     if is_open { MAY_BE_FILED } else { Outcome::Found(found) }
+}
+
+/// Returns whether a command may name a record that is filed, or is about to be. The ledger counts
+/// its retained records, but not its old adjustments.
+#[inline]
+pub(super) fn concerns_history(command: &PackedCommand, ledger: &Ledger) -> bool {
+    ledger.history().is_in_use()
+        || matches!(command, PackedCommand::Other(it) if it.is_adjustment())
 }
 
 pub(super) fn key_of_archive(command: &PackedCommand) -> Option<FlightKey> {

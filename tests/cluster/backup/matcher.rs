@@ -251,6 +251,7 @@ async fn forgotten_sales_are_not_sold_again_and_renewed_orders_are_sold_as_paid(
     let mut fleet = open_shop(Plan::new(1, 1).by_item()).await;
     let Some(clock) = Clock::new(fleet.dir().join("clock")) else { return };
     let (day, start) = (86_400, Timestamp::now().as_second());
+    exits(&fleet, "cluster limits --history off", 0);
     let old = send(&fleet, "items/mug/holds", "old", &json!({"quantity": 3}), 201).await;
     change(&fleet, &old, "confirm", json!({})).await;
     clock.drive(&mut fleet, 1);

@@ -1,6 +1,6 @@
 //! A delivery note that is received again when its adjustment has left memory.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{OldShop, PAST_RETENTION, plan};
 use crate::changes::clerk::{has, says};
@@ -17,6 +17,9 @@ async fn with_old_note(plan: Plan) -> Option<OldShop> {
         shop.clerk(1).grant("POST /v1/adjustments:batch", body).await;
     }
     shop.sell(1).await;
+    if shop.clerk(1).grant("GET /admin/v1/limits", Value::Null).await["history_ms"] == 0 {
+        shop.exits("cluster limits --history off", 0);
+    }
     shop.file_after(PAST_RETENTION).await;
     // Without history, only a new adjustment forgets old ones.
     shop.clerk(1).deliver("mug", 1).await;

@@ -100,8 +100,10 @@ async fn sell_scarce_items(clerk: Clerk<'_>) -> [Value; 2] {
 
 async fn scarce_items_keep_their_rules(clerk: Clerk<'_>, [lamp, ticket]: [Value; 2]) {
     says(place(clerk, "lamp", "eve", json!({"wait_ms": 600_000})).await, "409 hold-confirmed");
-    // The recalled sale no longer counts against Eve's limit, and its unit serves the list.
-    let next = clerk.join_list("lamp").await;
+    // The recalled sale still counts against Eve's limit, and its unit serves the list.
+    let wait = json!({"buyer": "eve", "quantity": 1, "wait_ms": 600_000});
+    says(clerk.send(&place_line("lamp"), "again", wait).await, "409 buyer-limit");
+    let next = says(place(clerk, "lamp", "fay", json!({"wait_ms": 600_000})).await, "202");
     clerk.does(&lamp, "return", parcel()).await;
     has(&clerk.reread(&next).await, json!({"state": "held"}));
     let winner = ticket["buyer"].as_str().expect("a buyer");

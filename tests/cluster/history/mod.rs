@@ -4,6 +4,7 @@ mod backup;
 mod costs;
 mod deliveries;
 mod features;
+mod lasting;
 mod operator;
 mod orders;
 mod paid;

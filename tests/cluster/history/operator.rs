@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::OldShop;
 use crate::access::call;
 use crate::backup::{exits, is_refused, report_of};
-use crate::changes::clerk::{has, says};
+use crate::changes::clerk::{Clerk, has, says};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 use crate::orders::each;
 
@@ -13,10 +13,11 @@ use crate::orders::each;
 async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     let Some(mut shop) = OldShop::start(Plan::new(1, 1).by_item()).await else { return };
     shop.clerk(1).define("rare", json!({"total": 9, "limit_per_buyer": 1})).await;
-    let own = json!({"total": 9, "limit_per_buyer": 1, "sold_retention_ms": 400 * 86_400_000_u64});
-    shop.clerk(1).define("kept", own).await;
     shop.sell(2).await;
-    shop.clerk(1).sell("unshipped", "cap").await;
+    // This tenant reports no parcels.
+    let other = Clerk::of(&shop.fleet, "other");
+    other.stock("cap=9").await;
+    other.sell("unshipped", "cap").await;
     shop.pass_days(30).await;
     let shorten = "cluster limits --sold-retention 14d";
     let plan = wait_for("the receipts have ended", SOON, async || {
@@ -25,7 +26,7 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     })
     .await;
     let only = |item| json!({"items": [item], "has_more": false});
-    has(&plan, json!({"limited": only("default/rare"), "unshipped": only("default/cap")}));
+    has(&plan, json!({"limited": null, "unshipped": only("other/cap")}));
     assert!(shop.exits("history", 0).stdout.contains("nothing is filed"));
 
     shop.exits("cluster limits --history 20d", 0);
@@ -33,7 +34,7 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     assert!(!shop.exits("hold list mug", 0).stderr.contains("leaves out"));
 
     let printed = shop.exits(&format!("{shorten} --history 3660d"), 0).stderr;
-    for words in ["being filed: 8", "being forgotten: 0", "limit_per_buyer: default/rare\n"] {
+    for words in ["being filed: 8", "being forgotten: 0", "count as shipped: other/cap\n"] {
         assert!(printed.contains(words), "{words}: {printed}");
     }
     shop.sell(1).await;
@@ -46,7 +47,11 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     has(&shop.clerk(1).read("/v1/orders?state=sold").await, json!({"omits_old_sales": true}));
     has(&shop.clerk(1).read("/v1/orders?state=held").await, json!({"omits_old_sales": null}));
     assert!(shop.exits("order list", 0).stderr.contains("past their retention"));
-    assert!(shop.exits("item movements cap", 0).stdout.contains("old sales counted as shipped"));
+    assert!(
+        shop.exits("item movements cap --tenant other", 0)
+            .stdout
+            .contains("old sales counted as shipped")
+    );
     assert!(shop.exits("history", 0).stderr.contains("no file was verified now"));
     assert!(shop.exits("order show o0", 0).stdout.contains("mug"));
     assert!(shop.exits("status", 0).stdout.contains("filed orders and other rows: 3"));
@@ -103,7 +108,6 @@ async fn status_names_an_unshipped_sale_two_weeks_before_it_counts_as_shipped() 
     let warning = |items| format!("unshipped sales will soon count as shipped: {items}");
     shop.exits("item create ticket --total 9 --no-shipping", 0);
     shop.exits("item create late --total 9 --sold-retention 200d", 0);
-    shop.sell(1).await;
     shop.clerk(1).sell("plain", "cap ticket").await;
     // This order keeps its mug for as long as its other line.
     shop.clerk(1).sell("mixed", "mug late").await;
@@ -116,4 +120,7 @@ async fn status_names_an_unshipped_sale_two_weeks_before_it_counts_as_shipped() 
     shop.pass_days(110).await;
     notes_on_sales(&shop, &[&warning("default/late, default/mug")]).await;
     assert_eq!(shop.clerk(1).to_ship(9).await.len(), 2);
+    // After its first parcel, the shop keeps the others.
+    shop.sell(1).await;
+    notes_on_sales(&shop, &[]).await;
 }

@@ -41,6 +41,10 @@ async fn order_of_nine_years_ago_is_found_comes_back_once_and_keeps_its_verdict(
     Box::pin(rivals_take_one_unit(&shop)).await;
     Box::pin(copies_act_once(&shop)).await;
 
+    for order in shop.clerk(1).to_ship(9).await {
+        shop.clerk(1).does(&order, "ship", json!({"line_count": order["line_count"]})).await;
+    }
+
     // The first rows are now stale, and the same calls meet later ones under another leader.
     shop.file_after(PAST_RETENTION).await;
     let leader = shop.fleet.leader_of_shard(0).await.0;
@@ -69,7 +73,7 @@ async fn void(clerk: Clerk<'_>, key: &str) -> Answer {
 async fn end_keys(clerk: Clerk<'_>) {
     clerk.stock("sold=3 returned refunded voided pen=9").await;
     for call in CALLS {
-        clerk.sell(&format!("sold-{call}"), "sold").await;
+        clerk.does(&clerk.sell(&format!("sold-{call}"), "sold").await, "ship", json!({})).await;
         let returned = clerk.sell(&format!("returned-{call}"), "returned").await;
         clerk.does(&returned, "return", json!({})).await;
         let refunded = says(clerk.place(&format!("refunded-{call}"), "refunded").await, "20");

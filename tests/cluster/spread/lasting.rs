@@ -20,7 +20,8 @@ async fn bundle_comes_back_and_keys_keep_their_verdicts_on_day_100() {
     // Without units in the dormant bucket, any node refers the buyer, unless the key is filed.
     let [_, far] = clerk.spread("shoe", json!({})).await;
     for age in ["old", "new"] {
-        sales.push((age, clerk.use_keys(&far, age).await));
+        let sold = clerk.use_keys(&far, age).await;
+        sales.push((age, clerk.does(&sold, "ship", json!({})).await));
         clerk.collapse("shoe").await;
     }
     shop.file_after(100).await;

@@ -60,6 +60,10 @@ pub struct ItemDefinition {
     /// retention. Unlike the fields above, it is kept when absent; 0 removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
+    /// How long a sale counts against `limit_per_buyer`, in ms; by default until the item is
+    /// closed. It is kept when absent; 0 removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit_period_ms: Option<u64>,
     /// False if the units never ship, as for a ticket. Kept when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ships: Option<bool>,
@@ -175,6 +179,9 @@ pub struct ItemInfo {
     /// The item's own retention of sales, in ms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
+    /// How long a sale counts against `limit_per_buyer`, in ms, unless it does so for ever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit_period_ms: Option<u64>,
     /// False if the units never ship, as for a ticket.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub ships: bool,
@@ -219,6 +226,7 @@ impl ItemInfo {
             waiting: self.waiting.clone(),
             draw: self.draw.clone(),
             sold_retention_ms: self.sold_retention_ms,
+            limit_period_ms: self.limit_period_ms,
             ships: (!self.ships).then_some(false),
             local_regions: self.local_regions.then_some(true),
         }

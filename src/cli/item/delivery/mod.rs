@@ -1,7 +1,7 @@
 //! `holdfast item receive`: adds the units of a delivery note in one entry, once.
 //!
-//! The note's number gives the key, which settles races and lost answers. Keys are forgotten after
-//! a day, so the command first seeks the number among the reasons of each item's adjustments.
+//! The note's number gives the key, which settles races and lost answers. The command first seeks
+//! the number among the reasons of each item's adjustments, which also finds a partial receipt.
 
 mod history;
 mod regions;

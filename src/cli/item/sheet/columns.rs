@@ -23,7 +23,7 @@ pub(crate) const DETAIL_COLUMNS: [&str; 5] =
 const BUCKETS_MAX: u64 = 64;
 
 /// Every column that an import reads besides `item`, in the order of an export.
-pub(crate) static COLUMNS: [SheetColumn; 13] = [
+pub(crate) static COLUMNS: [SheetColumn; 14] = [
     column(None, "total", CellKind::Number(0, UNITS_MAX)),
     column(None, "limit_per_buyer", CellKind::Number(1, UNITS_MAX)),
     column(None, "buyer_required", CellKind::Flag),
@@ -37,6 +37,7 @@ pub(crate) static COLUMNS: [SheetColumn; 13] = [
     column(None, "metadata", CellKind::Metadata),
     column(None, "sold_retention_ms", CellKind::Retention),
     column(None, "holdfast_ships", CellKind::OptOut),
+    column(None, "limit_period_ms", CellKind::Retention),
 ];
 
 #[derive(Debug)]

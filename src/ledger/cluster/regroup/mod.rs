@@ -175,6 +175,7 @@ impl Ledger {
                 | Kind::Pairs
                 | Kind::Watermarks
                 | Kind::Records
+                | Kind::FiledUnits
                 | Kind::Section => (shard_of(page.item_ref())?, key),
                 Kind::Draw | Kind::Links => {
                     let item = page.item_at_home(own);

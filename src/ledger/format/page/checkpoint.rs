@@ -65,6 +65,7 @@ impl Ledger {
             PageKind::Pairs => bucket()?.encode_pairs(number?),
             PageKind::Watermarks => bucket()?.encode_watermarks(number?),
             PageKind::Records => bucket()?.encode_records(page.slot, page.number),
+            PageKind::FiledUnits => bucket()?.encode_filed_units(page.number),
             PageKind::Section => bucket()?.encode_section(page.number),
             PageKind::Draw => self.draws.encode(page),
             PageKind::Roster => self.roster.encode(),
@@ -113,7 +114,9 @@ impl Ledger {
 
     fn page_of_item_after(&self, page: PageId) -> Option<PageId> {
         let key = page.item_ref();
-        self.page_in_item(key, page).or_else(|| self.section_page_after(key, page)).or_else(|| {
+        let own = self.page_in_item(key, page).or_else(|| self.section_page_after(key, page));
+        let filed_after = (page.kind == PageKind::FiledUnits).then_some(page);
+        own.or_else(|| self.page_in_buckets(key, PageKind::FiledUnits, filed_after)).or_else(|| {
             let next = self.items.iter_from(key).find(|next| next.0 > key)?;
             Some(PageId::of_item(PageKind::Item, next.0, 0))
         })
@@ -189,11 +192,13 @@ impl Bucket {
         })
     }
 
-    /// Returns the number of the next page of `kind`, which is `Bucket`, `Pairs` or `Watermarks`.
+    /// Returns the number of the next page of `kind`, which is any of a bucket but `Records`.
     fn page_after(&self, kind: PageKind, after: Option<u64>) -> Option<u64> {
         let next = after.map_or(0, |number| number.saturating_add(1));
         if kind == PageKind::Bucket {
             after.is_none().then_some(0)
+        } else if kind == PageKind::FiledUnits {
+            (next < self.pages_of_filed_units()).then_some(next)
         } else if kind == PageKind::Pairs {
             let first = u16::try_from(next.checked_mul(PAIRS_PER_PAGE.into())?).ok()?;
             let (peer, _) = self.stock.pairs().range(BucketId(first)..).next()?;

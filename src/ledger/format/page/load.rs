@@ -107,6 +107,7 @@ impl PageLoader {
             PageKind::Pairs => self.load_pairs(page, body),
             PageKind::Watermarks => self.load_watermarks(page, body),
             PageKind::Records => self.load_records(page, body),
+            PageKind::FiledUnits => self.load_filed_units(page, body),
             PageKind::Section => {
                 SectionRecord::decode(body).map(|it| self.sections.push((page, it)))
             }
@@ -272,6 +273,11 @@ impl PageLoader {
             self.newest = (slot, 0);
         }
         buckets.get_mut(&key)?.load(page.slot, page.number, body, &mut self.newest.1, context)
+    }
+
+    fn load_filed_units(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+        let Ledger { buckets, context, .. } = &mut self.ledger;
+        buckets.get_mut(&page.bucket_ref())?.load_filed_units(page, body, context)
     }
 
     /// Checks the pages against each other and returns the ledger.

@@ -71,6 +71,8 @@ pub(crate) enum PageKind {
     History = 23,
     /// The volumes of history.
     Volumes = 24,
+    /// The units of a bucket's buyers whose sales have left memory.
+    FiledUnits = 25,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -180,6 +182,7 @@ impl PageId {
             PageKind::Homes,
             PageKind::History,
             PageKind::Volumes,
+            PageKind::FiledUnits,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -17,7 +17,8 @@ pub(crate) struct Contribution {
     deadline: Option<u64>,
     kind: Option<RecordKind>,
     pub(super) is_retained: bool,
-    is_recalled: bool,
+    /// Whether the sold units do not count against the buyer's limit.
+    is_uncounted: bool,
 }
 
 /// The count of the bucket that a record belongs to.
@@ -57,8 +58,8 @@ impl Contribution {
         let deadline = expires.then_some(record.expires_at);
         let waiting = record.claimed().saturating_sub(held);
         let sold = record.sold;
-        let is_recalled = record.is_recalled();
-        Contribution { held, sold, waiting, deadline, kind, is_retained, is_recalled }
+        let is_uncounted = !record.counts_against_limit();
+        Contribution { held, sold, waiting, deadline, kind, is_retained, is_uncounted }
     }
 
     pub(super) fn taken(&self) -> TakenUnits {
@@ -72,7 +73,7 @@ impl Contribution {
 
     fn share(&self) -> BuyerShare {
         let live = self.kind == Some(RecordKind::Live);
-        let sold = if self.is_recalled { 0 } else { self.sold };
+        let sold = if self.is_uncounted { 0 } else { self.sold };
         BuyerShare { held: self.held.saturating_add(self.waiting), sold, live }
     }
 }

@@ -173,6 +173,9 @@ impl Bucket {
         {
             self.retain(slot, sequence, context);
         } else {
+            if retention.counts_sales {
+                self.count_leaving(slot, sequence, context);
+            }
             self.forget(slot, sequence, context);
         }
     }

@@ -1,8 +1,9 @@
 //! The part of a bucket that only holds need. An item that nobody asks for does not allocate it.
 
 use super::deadlines::Deadlines;
+use super::filed_units::FiledUnits;
 use super::slots::Slots;
-use crate::compact::{Empty, SmallMap};
+use crate::compact::{Empty, LazyBox, SmallMap};
 use crate::holds::totals::TotalsShare;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,6 +33,8 @@ pub(crate) struct BucketHolds {
     pub(crate) kept_until: SmallMap<(u64, u64), u64>,
     /// The units that the records have shipped, and that have not come back.
     pub(crate) shipped: u64,
+    /// The buyers' units in sales that have left memory.
+    pub(crate) filed: LazyBox<FiledUnits>,
     /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
     pub(crate) forget_slot: [u16; 2],
     /// The bucket's timer in `context.forget`.
@@ -50,6 +53,7 @@ impl Empty for BucketHolds {
         unshipped: SmallMap::new(),
         kept_until: SmallMap::new(),
         shipped: 0,
+        filed: LazyBox::new(),
         forget_slot: [0; 2],
         forget_at: None,
         totals_share: TotalsShare::NONE,

@@ -8,6 +8,7 @@ pub(crate) mod buyers;
 mod contribution;
 pub(crate) mod deadlines;
 pub(crate) mod expiry;
+pub(crate) mod filed_units;
 mod generations;
 mod holds;
 pub(crate) mod map;
@@ -56,6 +57,8 @@ pub(crate) struct Bucket {
     pub(crate) shares_shelf: bool,
     /// Whether the records of a deleted item wait for `OrdersTold`.
     pub(crate) must_tell_orders: bool,
+    /// Whether a shipment was ever reported (`shop/shelf/parcels.rs`).
+    pub(crate) reports_parcels: bool,
     /// The named units, if the item is distinct.
     pub(crate) hall: Option<Box<Hall>>,
     /// Whether the item is an order book. Derived.

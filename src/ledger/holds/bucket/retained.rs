@@ -6,11 +6,11 @@
 //! | record | retained from | reason |
 //! |---|---|---|
 //! | an unsold record of a book | the end of its receipts | an absent key was never used |
-//! | a final release or void | the end of its receipts | a refunded key never buys |
+//! | a released hold, or a void | the end of its receipts | a refunded key never buys |
 //! | a paid order, or its line on the only shard | the end of its sale | they go together |
-//! | a sale that is still on a shelf, or has just changed | the same | it keeps no other |
+//! | a sale that is still to ship, or has just changed | the same | it keeps no other |
 //! | with history, any sale | the same | it is filed |
-//! | in the grace period (`capacity.rs`), any sale | the same | history may yet begin |
+//! | any sale, until an operator chooses (`capacity.rs`) | the same | history may yet begin |
 //!
 //! A retained record belongs to no hour, so it delays no other. It does not count against its
 //! tenant's limit on holds.
@@ -26,7 +26,7 @@ use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::cart_parts::LinePart;
 use crate::holds::record::parts::{PartTag, RecordPart};
-use crate::{ItemRef, Ledger, OrderBook, RecordAddress, Rule};
+use crate::{BucketRef, ItemRef, Ledger, OrderBook, RecordAddress, Rule};
 
 /// The record part of a retained record.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -43,12 +43,14 @@ impl HoldRecord<'_> {
     }
 }
 
-/// Chooses the records of one item that are retained.
+/// Chooses the records of one bucket that are retained.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetainRule {
     /// The tenant's book, if its orders have all their lines on this shard.
     book: Option<ItemRef>,
     keeps_all_sales: bool,
+    keeps_ended_keys: bool,
+    keeps_unshipped: bool,
     now: u64,
 }
 
@@ -62,30 +64,37 @@ impl RetainRule {
             return true;
         }
         if record.confirmed == 0 {
-            return record.parts.has::<KeptUntil>();
+            let is_ended = self.keeps_ended_keys && record.has_ended_its_key();
+            return is_ended || record.parts.has::<KeptUntil>();
         }
         let is_ordered = |LinePart { cart, .. }| self.book == Some(cart.item_ref());
         let is_kept = |KeptUntil(until)| self.now < until;
         record.parts.get().is_some_and(is_ordered)
             || record.parts.get().is_some_and(is_kept)
             || bucket.has_on_shelf(record)
+            || (self.keeps_unshipped && record.awaits_shipment())
     }
 }
 
 impl Ledger {
-    /// Returns `None` if an item retains nothing: it is deleted, or the rules are too old.
-    pub(super) fn retain_rule(&self, item: ItemRef) -> Option<RetainRule> {
+    /// Returns `None` if a bucket retains nothing: its item is deleted, or the rules are too old.
+    pub(super) fn retain_rule(&self, key: BucketRef) -> Option<RetainRule> {
         if !self.follows(Rule::SalesAreRetainedAlone) {
             return None;
         }
-        let item = self.live_item(item)?;
+        let item = self.live_item(key.item_ref())?;
         let book = if self.keeps_tenants_whole() {
             self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key)
         } else {
             None
         };
-        let keeps_all_sales = self.has_history() || self.is_in_grace();
-        Some(RetainRule { book, keeps_all_sales, now: self.now().0 })
+        Some(RetainRule {
+            book,
+            keeps_all_sales: self.has_history() || self.awaits_choice(),
+            keeps_ended_keys: self.follows(Rule::EndedKeyIsKept),
+            keeps_unshipped: self.reports_parcels(self.buckets.get(&key)?),
+            now: self.now().0,
+        })
     }
 }
 
@@ -120,6 +129,7 @@ impl Bucket {
         self.holds.slots.get_or_new(slot).insert(sequence, context.last_encoded());
         let contribution = Contribution::of(&record);
         self.stock.recall_sold(record.sold);
+        self.uncount(&record, context);
         self.count(Contribution::default(), contribution);
         self.index_record(hashes, sequence, &record, contribution, context);
     }

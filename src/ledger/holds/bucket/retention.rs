@@ -15,6 +15,8 @@ use super::{Bucket, HOUR_MS};
 use crate::context::{LedgerContext, reschedule};
 use crate::format::page::{PageId, PageKind};
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::item::StoredItem;
+use crate::holds::record::RecordStatus;
 use crate::holds::record::order_parts::PayBy;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::shop::cart::index::CartShare;
@@ -35,6 +37,8 @@ pub(super) struct Retention {
     pub(super) keeps_carts: bool,
     /// Whether every returned hold is kept like a sale, and each sale keeps its returns' keys.
     pub(super) keeps_returns: bool,
+    /// Whether a sale leaves its units to its buyer's count (`filed_units.rs`).
+    pub(super) counts_sales: bool,
 }
 
 /// The record part with the ledger time until which a record is kept. A sale gets it when it ships
@@ -84,14 +88,18 @@ impl Ledger {
         while budget > 0 {
             let Some(key) = first_elapsed(&self.context.forget, self.context.now) else { return };
             let retention = self.retention(key.item_ref());
-            let rule = self.retain_rule(key.item_ref());
+            let rule = self.retain_rule(key);
             let tells_orders = retention.retired && self.follows(Rule::ErasedLineTellsOrder);
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
             self.context.erased_lines = tells_orders.then(Vec::new);
-            let done = bucket.forget_some(retention, rule, budget, &mut self.context);
+            let mut done = bucket.forget_some(retention, rule, budget, &mut self.context);
+            if !retention.counts_sales {
+                let left = budget.saturating_sub(done);
+                done = done.saturating_add(bucket.drop_filed_units(left, &mut self.context));
+            }
             budget = budget.saturating_sub(done.max(1));
             let may_erase = retention.retired && retention.erase_after <= self.context.now.0;
-            let is_empty = bucket.is_forgotten();
+            let is_empty = bucket.is_forgotten() && !bucket.has_filed_units();
             for line in self.context.erased_lines.take().into_iter().flatten() {
                 let item = self.items.get(&key.item_ref());
                 let name = item.map(|it| it.record.name.item.clone()).unwrap_or_default();
@@ -129,11 +137,26 @@ impl Ledger {
         count
     }
 
+    /// Counts the sales that are retained beyond their retention. Visits each of them.
+    pub fn sales_beyond_retention(&self) -> u64 {
+        let mut count = 0_usize;
+        for bucket in self.buckets.values().filter(|it| it.holds.counts.retained > 0) {
+            let retention = self.retention(bucket.key.item_ref());
+            let is_over = |at: u64| retention.end_of(at / HOUR_MS, Stage::Sales) <= self.now().0;
+            for (_, slot) in bucket.holds.slots.iter() {
+                let old = slot.summaries_from(0).take_while(|(_, it)| is_over(it.placed_at));
+                let sales = old.filter(|(_, it)| it.status == RecordStatus::Sold);
+                count = count.saturating_add(sales.count());
+            }
+        }
+        count as u64
+    }
+
     /// Iterates over the items whose limit would count a buyer's sales for less time than now.
     pub fn limits_shortened_by(&self, sold_ms: u64) -> impl Iterator<Item = &ItemName> {
         self.items.iter().filter_map(move |(key, item)| {
             let has_limit = item.rules.limit.is_some();
-            if !has_limit {
+            if !has_limit || self.follows(Rule::LimitOutlastsRetention) {
                 return None;
             }
             let new = self.retention_of(key, sold_ms);
@@ -150,7 +173,7 @@ impl Ledger {
     ) -> impl Iterator<Item = &ItemName> {
         self.context.forget.iter().filter_map(move |(_, key)| {
             let bucket = self.buckets.get(key)?;
-            if !bucket.has_stock() || bucket.is_on_tracked_shelf() {
+            if !bucket.has_stock() || bucket.is_on_tracked_shelf() || self.reports_parcels(bucket) {
                 return None;
             }
             let hour = *bucket.holds.unshipped.first_key()?;
@@ -222,7 +245,8 @@ impl Ledger {
         if now.0 < self.end_of_key(location.item, since) {
             return false;
         }
-        record.parts.get().is_none_or(|KeptUntil(until)| until <= now.0)
+        let is_kept = record.parts.get().is_some_and(|KeptUntil(until)| now.0 < until);
+        !is_kept && !self.awaits_parcel(hold)
     }
 
     /// Forgets one record that is not live, whatever its hour.
@@ -273,7 +297,8 @@ impl Ledger {
         let keeps_sales = self.hall(item).is_some();
         let own_ms = record.and_then(|it| it.definition.terms.settings.sold_retention_ms);
         let longer = settings.receipt_retention_ms.max(sold_ms).max(own_ms.unwrap_or(0));
-        let keys_ms = lifetime_ms.saturating_add(longer);
+        let period_ms = self.items.get(&item).and_then(StoredItem::limit_period_ms);
+        let keys_ms = lifetime_ms.saturating_add(longer.max(period_ms.unwrap_or(0)));
         let kept_ms = settings.receipt_retention_ms;
         Retention {
             receipts_ms: lifetime_ms.saturating_add(kept_ms),
@@ -283,6 +308,7 @@ impl Ledger {
             erase_after: record.map_or(0, |record| record.erase_after.0),
             keeps_carts: self.follows(Rule::CartWithSoldLinesIsKept),
             keeps_returns: self.follows(Rule::ReturnsAreKeptLikeSales),
+            counts_sales: self.counts_old_sales(item),
         }
     }
 
@@ -301,6 +327,13 @@ impl Ledger {
         }
     }
 
+    /// Sets the timers of an item's buckets, after its rules or its mode have changed.
+    pub(crate) fn schedule_forgetting_of(&mut self, item: ItemRef) {
+        for key in Vec::from_iter(self.buckets_of(item).map(|bucket| bucket.key)) {
+            self.schedule_forgetting(key);
+        }
+    }
+
     /// Sets every timer anew, after the retention of sales has changed. A bucket without a timer
     /// has no record to forget under any retention.
     pub(crate) fn reschedule_all_forgetting(&mut self) {
@@ -315,6 +348,10 @@ impl Ledger {
     fn time_to_forget(&self, key: BucketRef) -> Option<u64> {
         let retention = self.retention(key.item_ref());
         let bucket = self.buckets.get(&key)?;
+        let has_stale_counts = bucket.has_filed_units() && !retention.counts_sales;
+        if has_stale_counts && !bucket.must_tell_orders {
+            return Some(0);
+        }
         if !retention.retired {
             let receipts = bucket.end_of_oldest(Stage::Receipts, retention, &self.context);
             let sales = bucket.end_of_oldest(Stage::Sales, retention, &self.context);

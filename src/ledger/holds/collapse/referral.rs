@@ -280,7 +280,10 @@ impl Ledger {
     /// which has all records of its buyer.
     fn referral_from(&self, bucket: &Bucket, slot: u16, buyer: Option<&str>) -> Referral {
         let BuyerUnits { held, sold } = match buyer {
-            Some(buyer) => bucket.usage(slot, buyer, self.now().0, &self.context.hasher),
+            Some(buyer) => {
+                let in_memory = bucket.usage(slot, buyer, self.now().0, &self.context.hasher);
+                self.counted_units(bucket, slot, bucket.region, buyer, in_memory)
+            }
             None => BuyerUnits::NONE,
         };
         Referral { bucket: bucket.key, held, sold }

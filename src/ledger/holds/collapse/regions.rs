@@ -135,6 +135,7 @@ impl Ledger {
         if own != BuyerUnits::NONE && self.mixes_regions(at.item) {
             own = self.scan_usage(at, bucket, buyer);
         }
+        let own = self.counted_units(bucket, at.slot, at.region, buyer, own);
         BuyerUnits {
             held: at.referred.held.saturating_add(own.held),
             sold: at.referred.sold.saturating_add(own.sold),
@@ -159,8 +160,8 @@ impl Ledger {
             if record.buyer != Some(buyer) || bucket.region_of(&record) != at.region {
                 continue;
             }
-            // As in the index, an expired hold and a sale recalled from history do not count.
-            if record.is_due(now) || record.is_recalled() {
+            // As in the index, an expired hold and a sale that was filed uncounted do not count.
+            if record.is_due(now) || !record.counts_against_limit() {
                 continue;
             }
             held = held.saturating_add(record.claimed());

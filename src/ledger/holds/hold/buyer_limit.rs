@@ -3,12 +3,17 @@
 //! A buyer's unexpired holds and purchases count against the limit, within one region. All of them
 //! are in one slot of one bucket, so the check is local. `holds/slot/buyer_counts.rs` keeps the
 //! counts.
+//!
+//! | the item has | a sale counts | because |
+//! |---|---|---|
+//! | no period | until the item is closed | it leaves its units to `holds/bucket/filed_units.rs` |
+//! | a period | for that time from its placement | the item keeps it in memory for as long |
 
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::SlotHasher;
 use crate::validate::{Checked, invalid, refuse};
-use crate::{Ledger, Refusal, Rule};
+use crate::{Answer, ItemRef, Ledger, Mode, Refusal, RegionOrdinal, Rule};
 
 /// The units that count against a buyer's limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,12 +54,90 @@ pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()>
     Ok(())
 }
 
+impl Answer {
+    /// Returns whether a buyer's earlier sales have caused a refusal. Their period may end, and no
+    /// timer advances ledger time for that.
+    pub fn depends_on_earlier_sales(&self) -> bool {
+        let Answer::Refused(refusal) = self else { return false };
+        matches!(refusal.without_line(), Refusal::BuyerLimit { sold: 1.., .. })
+    }
+}
+
+impl StoredItem {
+    /// Returns the period of the item's limit, if it has both.
+    #[inline]
+    pub(crate) fn limit_period_ms(&self) -> Option<u64> {
+        self.rules.limit.and(self.settings().limit_period_ms)
+    }
+}
+
 impl Ledger {
     /// Returns whether a new hold needs a buyer, because it would otherwise escape a limit. An
     /// older hold without one can still be paid late.
     #[inline]
     pub(crate) fn limit_needs_buyer(&self, item: &StoredItem) -> bool {
         item.rules.limit.is_some() && self.follows(Rule::LimitNeedsBuyer)
+    }
+
+    /// Returns whether an item counts the units of the sales that leave memory.
+    pub(crate) fn counts_old_sales(&self, key: ItemRef) -> bool {
+        let Some(item) = self.live_item(key) else { return false };
+        let has_lasting_limit = item.rules.limit.is_some() && item.limit_period_ms().is_none();
+        has_lasting_limit
+            && item.record.mode != Mode::Closed
+            && self.follows(Rule::LimitOutlastsRetention)
+    }
+
+    /// Turns the units of a buyer's records in one slot and region into those that count now.
+    #[inline]
+    pub(crate) fn counted_units(
+        &self,
+        bucket: &Bucket,
+        slot: u16,
+        region: RegionOrdinal,
+        buyer: &str,
+        in_memory: BuyerUnits,
+    ) -> BuyerUnits {
+        let mut sold = in_memory.sold;
+        if sold > 0 {
+            sold = sold.saturating_sub(self.units_before_period(bucket, slot, region, buyer));
+        }
+        let filed = bucket.filed_units_of(region, buyer, &self.context);
+        BuyerUnits { held: in_memory.held, sold: sold.saturating_add(filed) }
+    }
+
+    /// Sums a buyer's sales whose period is over. Reads only the slot's records of that age.
+    fn units_before_period(
+        &self,
+        bucket: &Bucket,
+        slot: u16,
+        region: RegionOrdinal,
+        buyer: &str,
+    ) -> u64 {
+        let item = self.items.get(&bucket.key.item_ref());
+        let Some(period_ms) = item.and_then(StoredItem::limit_period_ms) else { return 0 };
+        let Some(slot) = bucket.slot(slot) else { return 0 };
+        let records = slot.records_from(0).map(|(_, record)| record);
+        let old = records.take_while(|it| it.placed_at.saturating_add(period_ms) <= self.now().0);
+        let own = old.filter(|it| it.buyer == Some(buyer) && bucket.region_of(it) == region);
+        own.map(|it| it.units_to_count()).fold(0, u64::saturating_add)
+    }
+
+    /// Gives each limit whose item has its own retention the time that it has lasted so far as its
+    /// period, in the entry that switches the rules. The copies follow their home.
+    pub(crate) fn begin_limit_periods(&mut self) {
+        let periods = self.items.iter().filter_map(|(key, item)| {
+            let is_at_home = item.record.home.is_some() && !item.record.retired;
+            let own_ms = item.rules.limit.and(item.settings().sold_retention_ms)?;
+            is_at_home.then_some((key, own_ms.max(self.sold_retention_ms())))
+        });
+        for (key, period_ms) in Vec::from_iter(periods) {
+            let Some(item) = self.touch_item(key) else { continue };
+            let mut definition = item.record.definition.to_definition();
+            definition.settings.limit_period_ms = Some(period_ms);
+            item.revise_copies();
+            self.redefine(key, &definition);
+        }
     }
 }
 

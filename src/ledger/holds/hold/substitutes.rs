@@ -14,7 +14,7 @@ use super::replace::Successor;
 use super::transitions::HoldRef;
 use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::shop::cart::RECOVERY_NOTE;
+use crate::shop::cart::{RECOVERY_NOTE, is_line_key};
 use crate::validate::{Checked, refuse};
 use crate::{HoldId, Ledger, RecordAddress, Refusal, Rule, ScopeRef, unquoted};
 
@@ -50,6 +50,13 @@ pub(crate) fn possible_substitutes(key: &str, units: u64) -> impl Iterator<Item 
 impl HoldRecord<'_> {
     pub(crate) fn has_recovery_note(&self) -> bool {
         matches!(self.note, Some(PAID_NOTE | RECOVERY_NOTE))
+    }
+
+    /// Returns whether a caller may have refunded the record's key. A line's key is no caller's,
+    /// and a release by a recovery is no verdict.
+    pub(crate) fn has_ended_its_key(&self) -> bool {
+        let has_ended = matches!(self.status, RecordStatus::Released | RecordStatus::Voided);
+        has_ended && !is_line_key(self.key) && !self.has_recovery_note()
     }
 
     /// Returns whether an unsold record names a substitute, and must be kept like a sale.

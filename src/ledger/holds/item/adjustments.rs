@@ -1,9 +1,9 @@
 //! The history of an item's total: how adjustments are stored, forgotten and listed.
 //!
-//! An adjustment is first a receipt, found by its key. An expired receipt loses only its key while
-//! it is among the item's newest [`HISTORY_MAX`] ([`Rule::AdjustmentsStayAsHistory`]). With
+//! An adjustment is its own receipt, found by its key for as long as it is remembered. It stays for
+//! the retention of receipts, and then while it is among the item's newest [`HISTORY_MAX`]. With
 //! history, the others are filed instead of forgotten, and so are those past the retention of
-//! sales.
+//! sales. Before [`Rule::AdjustmentKeepsKey`], it lost its key after the retention of receipts.
 //!
 //! A shop may count everything each hour, so consecutive counts that change nothing share one
 //! record. Their revisions make a retry safe without its receipt.
@@ -184,6 +184,10 @@ impl AdjustmentRecord {
         !self.key.is_empty()
     }
 
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self.change, RecordedChange::Refused(_))
+    }
+
     /// Repeats a stored refusal, whatever the request that has its key now.
     pub(crate) fn check_not_refused(&self) -> Checked<()> {
         let RecordedChange::Refused(stored) = &self.change else { return Ok(()) };
@@ -268,7 +272,17 @@ impl Ledger {
         adjust: &Adjust,
     ) -> Checked<()> {
         let known = self.known_adjustment(item, "", &adjust.key);
-        let Some(known) = known else { return Ok(()) };
+        known.map_or(Ok(()), |known| self.repeat_adjustment(key, item, adjust, known))
+    }
+
+    /// Answers an adjustment whose key has this receipt.
+    pub(crate) fn repeat_adjustment(
+        &self,
+        key: ItemRef,
+        item: &StoredItem,
+        adjust: &Adjust,
+        known: &AdjustmentRecord,
+    ) -> Checked<()> {
         known.check_not_refused()?;
         check_retry(self.adjustment_conflict(item, adjust, known))?;
         self.item_unchanged(key)
@@ -395,17 +409,43 @@ impl Ledger {
             let all = item.adjustments.iter().map(|(number, record)| (*number, record));
             all.take_while(move |(number, record)| {
                 let is_surplus = number.saturating_add(HISTORY_MAX) < home.next_adjustment;
-                (is_surplus && !record.is_receipt()) || self.end_of_key(key, record.at.0) <= now
+                let may_leave = !record.is_receipt()
+                    || (self.follows(Rule::AdjustmentKeepsKey)
+                        && self.end_of_receipt(item, record) <= now);
+                (is_surplus && may_leave) || self.end_of_key(key, record.at.0) <= now
             })
         })
     }
 
-    /// Expires an item's oldest receipts and trims its history, within the entry's budget.
-    pub(crate) fn forget_adjustments(&mut self, key: ItemRef) {
+    /// Returns the time until which an adjustment stays in memory, however many follow it.
+    fn end_of_receipt(&self, item: &StoredItem, record: &AdjustmentRecord) -> u64 {
+        let retention_ms = self.context.settings.receipt_retention_ms;
+        record.at.0.saturating_add(item.record.lifetime_ms_ever).saturating_add(retention_ms)
+    }
+
+    /// Forgets an item's oldest adjustments, within the entry's budget.
+    fn forget_adjustments(&mut self, key: ItemRef) {
+        if !self.follows(Rule::AdjustmentKeepsKey) {
+            return self.expire_receipts(key);
+        }
         let Some(item) = self.items.get(&key) else { return };
         let budget = self.context.budget.forgotten_adjustments as usize;
-        let retention_ms = self.context.settings.receipt_retention_ms;
-        let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
+        let now = self.now().0;
+        let old = item.adjustments.range(..self.first_adjustment_in_history(item)).take(budget);
+        let over = old.filter(|(_, record)| match item.record.home {
+            Some(_) => self.end_of_receipt(item, record) <= now,
+            // A copy has only the receipts of manual transfers, which its home keeps as long.
+            None => self.end_of_key(key, record.at.0) <= now,
+        });
+        for number in Vec::from_iter(over.map(|(number, _)| *number)) {
+            self.set_adjustment(key, number, None);
+        }
+    }
+
+    /// Before [`Rule::AdjustmentKeepsKey`]: takes the keys of old receipts, and trims the rest.
+    fn expire_receipts(&mut self, key: ItemRef) {
+        let Some(item) = self.items.get(&key) else { return };
+        let budget = self.context.budget.forgotten_adjustments as usize;
         let history_from = self.first_adjustment_in_history(item);
         let candidates = item
             .adjustments
@@ -413,11 +453,10 @@ impl Ledger {
             .filter(|(number, old)| old.is_receipt() || **number < history_from);
         let mut changes = Vec::new();
         for (&number, old) in candidates.take(budget) {
-            if old.at.0.saturating_add(keep_ms) > self.context.now.0 {
+            if self.end_of_receipt(item, old) > self.context.now.0 {
                 continue;
             }
-            let is_refusal = matches!(old.change, RecordedChange::Refused(_));
-            let kept = if is_refusal || number < history_from {
+            let kept = if old.is_refusal() || number < history_from {
                 None
             } else {
                 Some(AdjustmentRecord { key: String::new(), ..old.clone() })

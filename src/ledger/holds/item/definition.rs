@@ -9,7 +9,7 @@ use super::{ItemRecord, StoredItem};
 use crate::compact::SmallMap;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::bucket::Bucket;
-use crate::{BucketRef, ItemNumber, ItemRef, ItemSettings, Ledger, SchemaVersion, UnixMs};
+use crate::{ItemNumber, ItemRef, ItemSettings, Ledger, SchemaVersion, UnixMs};
 
 /// The region of an item that names none.
 pub const DEFAULT_REGION: &str = "default";
@@ -97,8 +97,9 @@ impl Definition {
             local_regions,
             shares_shelf,
             closed_in_pause,
+            limit_period_ms,
         } = settings;
-        if *closed_in_pause {
+        if *closed_in_pause || limit_period_ms.is_some() {
             SchemaVersion(12)
         } else if local_regions.is_some() || *shares_shelf {
             SchemaVersion(10)
@@ -132,6 +133,7 @@ impl StoredDefinition {
     pub(crate) fn new(mut definition: Definition) -> StoredDefinition {
         definition.settings.includes.take_if(|parts| parts.is_empty());
         definition.settings.sold_retention_ms.take_if(|ms| *ms == 0);
+        definition.settings.limit_period_ms.take_if(|ms| *ms == 0);
         definition.settings.ships.take_if(|ships| *ships);
         definition.settings.local_regions.take_if(|is_local| !*is_local);
         let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
@@ -169,10 +171,7 @@ impl Ledger {
         if definition.settings.shares_shelf {
             self.mark_shared_shelf(key);
         }
-        let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
-        for bucket in buckets {
-            self.schedule_forgetting(bucket);
-        }
+        self.schedule_forgetting_of(key);
     }
 
     /// Lets a new or changed item share equal values with one of the items just before it.

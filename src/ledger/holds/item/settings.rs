@@ -45,6 +45,10 @@ pub struct ItemSettings {
     /// keeps it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub closed_in_pause: bool,
+    /// The time for which a sale counts against its buyer's limit, in ms; for ever when absent. A
+    /// [`Define`] without it keeps the item's value. Zero removes that, and is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit_period_ms: Option<u64>,
 }
 
 impl ItemSettings {
@@ -89,9 +93,12 @@ impl Ledger {
             local_regions: _,
             shares_shelf: _,
             closed_in_pause: _,
+            limit_period_ms,
         } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;
+        let fits = limit_period_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
+        require(fits, "limit_period_ms", "must be at most 3,660 days")?;
         let fits = hold_for_payment_ms.is_none_or(|ms| ms <= PAYMENT_MS_MAX);
         require(fits, "hold_for_payment_ms", "must be at most 60 days")?;
         self.check_includes(define, existing)?;

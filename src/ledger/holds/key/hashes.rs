@@ -114,7 +114,7 @@ impl SlotHasher {
     }
 }
 
-/// Hashes (item number, region, buyer), for the gate.
+/// Hashes (item number, region, buyer), for the gate and for stored counts.
 pub(crate) fn buyer_in_region(
     secret: &[u8; 16],
     item: ItemNumber,

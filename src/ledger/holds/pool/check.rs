@@ -18,6 +18,14 @@ impl PlannedUnits {
         move |bucket| PlannedUnits { taken: if bucket == at { units } else { 0 }, given_back: 0 }
     }
 
+    /// Returns the effect on two buckets that count as one.
+    pub(crate) fn with(self, other: PlannedUnits) -> PlannedUnits {
+        PlannedUnits {
+            taken: self.taken.saturating_add(other.taken),
+            given_back: self.given_back.saturating_add(other.given_back),
+        }
+    }
+
     /// Returns the units that the bucket must give.
     pub(crate) fn needed(self) -> u64 {
         self.taken.saturating_sub(self.given_back)

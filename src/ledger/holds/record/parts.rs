@@ -44,6 +44,7 @@ pub(crate) enum PartTag {
     SeenTotals = 25,
     Referred = 26,
     RefusedChange = 27,
+    Counted = 28,
 }
 
 impl PartTag {
@@ -54,7 +55,7 @@ impl PartTag {
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 27;
+const TAG_MAX: u8 = 28;
 const _: () = assert!((TAG_MAX as u32) < u32::BITS, "each tag needs a bit");
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.

@@ -14,7 +14,7 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::pool::PlannedUnits;
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::{self, Checked};
-use crate::{BucketRef, Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal};
+use crate::{BucketRef, Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal, Rule};
 
 /// A line that needs units.
 #[derive(Debug, Clone, Copy)]
@@ -123,7 +123,15 @@ impl Ledger {
         let quantity = line.quantity();
         let wanted = earlier.of_bucket.saturating_add(quantity);
         let given = credit.unwrap_or(&nothing);
-        let extra = wanted.saturating_sub(given.units);
+        let mut own = PlannedUnits { taken: wanted, given_back: given.units };
+        let is_one_shelf =
+            bucket.is_pooled && item.is_collapsed() && self.follows(Rule::CollapsedPoolNetsCredit);
+        if is_one_shelf {
+            // The predecessor's units may be in a dormant bucket, and the line's never are.
+            let others = self.buckets_of(location.item).filter(|other| other.key != bucket.key);
+            own = others.map(|other| elsewhere(other.key)).fold(own, PlannedUnits::with);
+        }
+        let extra = own.needed();
         if is_exempt {
             check_paused(item)?;
         } else {
@@ -143,8 +151,15 @@ impl Ledger {
         let freed = limit.map_or(0, |limit| given.freed(location, limit));
         let counted = earlier.of_region.saturating_add(quantity).saturating_sub(freed);
         self.check_allowance(location, bucket, line.buyer(), limit, counted)?;
-        let own = PlannedUnits { taken: wanted, given_back: given.units };
-        let planned = |key| if key == bucket.key { own } else { elsewhere(key) };
+        let planned = |key| {
+            if key == bucket.key {
+                own
+            } else if is_one_shelf {
+                PlannedUnits::default()
+            } else {
+                elsewhere(key)
+            }
+        };
         plan.demand.free = self.check_line_stock(found, &planned, exemptions)?;
         if let LineClaim::New(place) = line
             && let Some(role) = &place.options.cart

@@ -6,6 +6,7 @@ use super::volume::{FiledRecord, FiledRow, MAGIC};
 use crate::Ledger;
 use crate::format::page::varint::put_bytes;
 use crate::format::page::{PageId, PageKind};
+use crate::holds::bucket::filed_units::Counted;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::LinePart;
@@ -46,23 +47,16 @@ impl VolumeDraft {
     }
 }
 
-impl HoldRef<'_> {
-    /// Returns whether a forgotten sale would count units as shipped that a shop expects to ship.
-    fn ships_by_filing(&self) -> bool {
-        let is_line = self.record.is_line();
-        self.bucket.has_stock() && self.record.awaits_shipment() && (is_line || self.item.ships())
-    }
-}
-
 impl Ledger {
-    /// Returns whether history keeps a due row. An order that has only expired has no verdict, and
-    /// a bundle whose cart has left this shard could not find its parts again.
+    /// Returns whether history keeps a due row. A bundle whose cart has left this shard could not
+    /// find its parts again.
     pub(crate) fn keeps_row(&self, row: &[HoldRef<'_>], now: UnixMs) -> bool {
         let Some(HoldRef { record: head, .. }) = row.first() else { return false };
         let is_kept = |it: &HoldRef<'_>| self.is_within_history(it.record.placed_at, now);
         let is_abandoned = head.status == RecordStatus::Expired
             && !head.names_substitute()
-            && !head.has_returned_units();
+            && !head.has_returned_units()
+            && !self.follows(Rule::ExpiredOrderStaysExpired);
         let is_orphan = self.is_orphaned_bundle(head);
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
     }
@@ -113,6 +107,11 @@ impl Ledger {
         let filed = row.iter().filter(|_| bytes.is_some());
         draft.newest_hold = filed.fold(draft.newest_hold, |at, it| at.max(it.record.placed_at));
         for at in Vec::from_iter(row.iter().map(HoldRef::address)) {
+            if self.counts_old_sales(at.bucket.item_ref())
+                && let Some(bucket) = self.buckets.get_mut(&at.bucket)
+            {
+                bucket.count_leaving(at.slot, at.sequence, &mut self.context);
+            }
             self.forget_at(at);
         }
         Some(())
@@ -128,11 +127,19 @@ impl Ledger {
             let ships = match hold.order() {
                 Some(_) if !record.awaits_shipment() => false,
                 Some(order) => {
-                    order.may_ship_elsewhere(self) || row.iter().any(HoldRef::ships_by_filing)
+                    order.may_ship_elsewhere(self) || row.iter().any(HoldRef::has_units_to_ship)
                 }
-                None => hold.ships_by_filing(),
+                None => hold.has_units_to_ship(),
             };
-            let parts = ships.then(|| record.parts.with(&Shipped(record.shippable())));
+            let mut parts = None;
+            if record.units_to_count() > 0 && self.counts_old_sales(location.item) {
+                parts = Some(record.parts.with(&Counted));
+            } else if record.parts.has::<Counted>() {
+                parts = Some(record.parts.without::<Counted>());
+            }
+            if ships {
+                record.parts.amend(&mut parts, &Shipped(record.shippable()));
+            }
             let parts = parts.as_ref().map_or(record.parts, |parts| parts.borrowed());
             bytes.clear();
             HoldRecord { parts, ..*record }.encode(&mut bytes);
@@ -156,7 +163,12 @@ impl Ledger {
             };
             let mut row = FiledRow::begin(&item.record.name.tenant);
             let mut newest = None;
-            for (number, record) in due.iter().filter(|(at, it)| it.view(*at, item).is_some()) {
+            let keeps_refusals = self.follows(Rule::AdjustmentKeepsKey);
+            for (number, record) in &due {
+                let is_kept_refusal = keeps_refusals && record.is_refusal();
+                if !is_kept_refusal && record.view(*number, item).is_none() {
+                    continue;
+                }
                 let name = PageId::of_item(PageKind::Adjustments, key, *number);
                 let mut bytes = Vec::new();
                 record.encode(&mut bytes);

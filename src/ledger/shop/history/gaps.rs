@@ -1,6 +1,6 @@
 //! Finds the adjustments that the history has forgotten, by the gaps in their numbers.
 //!
-//! A manual transfer or a stored refusal takes a number too, and is never filed. A gap therefore
+//! A manual transfer or a stored refusal takes a number too, and is on no list. A gap therefore
 //! counts only where the history can have forgotten something.
 
 use super::HistoryView;

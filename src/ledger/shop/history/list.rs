@@ -45,7 +45,7 @@ impl ListedVolume {
 #[derive(Debug)]
 pub(super) struct NewVolume {
     pub(super) volume: Volume,
-    /// The fingerprints of its placing keys, sorted.
+    /// The fingerprints of its keys, sorted.
     pub(super) keys: Vec<u32>,
 }
 
@@ -300,7 +300,7 @@ impl<'a> HistoryView<'a> {
         self.list().unsaved.iter().map(|new| &new.volume)
     }
 
-    /// Returns whether the volumes from `first` on are all in memory, and lack a placing key.
+    /// Returns whether the volumes from `first` on are all in memory, and lack a key.
     #[inline]
     pub fn newest_lack(self, first: u32, fingerprint: u32) -> bool {
         let mut unsaved = self.list().unsaved.iter();

@@ -12,8 +12,10 @@
 //! | No command takes a filed id or key for an unknown one. | `uses.rs`, and the gate |
 //!
 //! `terms.rs` has the keys under which `storage/history/` indexes the rows, and `reads.rs` their
-//! views. `known.rs` shows them to the comparison of paid sales.
+//! views. `known.rs` shows them to the comparison of paid sales, and `adjustment_keys.rs` answers
+//! the repeat of a filed adjustment.
 
+mod adjustment_keys;
 mod filing;
 mod gaps;
 mod known;

@@ -26,10 +26,17 @@ impl<'a> HistoryView<'a> {
 
     /// Returns whether a candidate is the record of this id or key.
     pub fn is_match(self, sought: Sought, hit: &'a FiledHit) -> bool {
-        self.record_of(hit).is_some_and(|hold| match sought {
-            Sought::Id(id) => hold.id(self.ledger) == id,
-            Sought::Key(_) => self.terms().key_of(hold.bucket.key, &hold.record) == Some(sought),
-        })
+        let terms = self.terms();
+        match sought {
+            Sought::Id(id) => self.record_of(hit).is_some_and(|hold| hold.id(self.ledger) == id),
+            Sought::Key(_) => {
+                let hold = self.record_of(hit);
+                hold.and_then(|it| terms.key_of(it.bucket.key, &it.record)) == Some(sought)
+            }
+            Sought::Adjustment(_) => {
+                hit.decode().and_then(|(filed, _)| terms.key_of_adjustment(&filed)) == Some(sought)
+            }
+        }
     }
 
     /// Returns the view of a hold, with its lines if the row has them all. A void has none.

@@ -1,7 +1,7 @@
 //! Puts the records of a filed row back at their addresses, as retained records.
 //!
-//! They stay for one retention of receipts, and are then filed again as a new row. They do not
-//! count against their buyer's limit. The records of a deleted item stay away.
+//! They stay for one retention of receipts, and are then filed again as a new row. They count
+//! against their buyer's limit as they did while filed. The records of a deleted item stay away.
 
 use std::collections::BTreeMap;
 

@@ -8,6 +8,7 @@
 //! | tenant and buyer | its `SearchPoint` |
 //! | its item, if it is an adjustment | its number, newest first |
 //! | its item and reason, if it is an adjustment | the same |
+//! | its item and key, if it is an adjustment or a stored refusal | |
 //!
 //! Each key ends with the record's place, newest volume first. A key only names a candidate: the
 //! reader compares the row. A change of existing keys needs a new [`IndexTerms::VERSION`].
@@ -47,14 +48,16 @@ pub enum Sought {
     Id(HoldId),
     /// The keyed hash of a placing key with its bucket and buyer.
     Key(u128),
+    /// The keyed hash of an adjustment's key with its item.
+    Adjustment(u128),
 }
 
 impl Sought {
-    /// Returns the value under which a filter knows a placing key.
+    /// Returns the value under which a filter knows a key.
     pub fn fingerprint(self) -> Option<u32> {
         match self {
             Sought::Id(_) => None,
-            Sought::Key(hash) => Some((hash >> 96) as u32),
+            Sought::Key(hash) | Sought::Adjustment(hash) => Some((hash >> 96) as u32),
         }
     }
 }
@@ -174,10 +177,14 @@ impl IndexTerms {
         keys
     }
 
-    /// Returns the fingerprints of a volume's placing keys, sorted.
+    /// Returns the fingerprints of a volume's keys of placements and adjustments, sorted.
     pub fn fingerprints_of(self, volume: &Volume) -> Vec<u32> {
-        let of_row = |row: FiledRow<'_>| self.key_of_row(&row)?.fingerprint();
-        let mut all = Vec::from_iter(volume.rows().map_while(FiledRow::decode).filter_map(of_row));
+        let mut all = Vec::new();
+        for row in volume.rows().map_while(FiledRow::decode) {
+            let adjustments = row.records.iter().filter_map(|filed| self.key_of_adjustment(filed));
+            let keys = self.key_of_row(&row).into_iter().chain(adjustments);
+            all.extend(keys.filter_map(Sought::fingerprint));
+        }
         all.sort_unstable();
         all
     }
@@ -191,8 +198,15 @@ impl IndexTerms {
     fn visit_terms(self, tenant: &str, filed: &FiledRecord<'_>, mut visit: impl FnMut(Vec<u8>)) {
         let Some((at, record)) = filed.hold() else {
             let PageId { home, item, number, .. } = filed.name;
-            if let Some(AdjustmentRecord { reason, .. }) = AdjustmentRecord::decode(filed.bytes) {
-                visit(self.adjustment((ItemRef { home, item }, Some(&reason)), Some(number)));
+            if let Some(key) = self.key_of_adjustment(filed) {
+                visit(self.sought(key));
+            }
+            if let Some(record) = AdjustmentRecord::decode(filed.bytes) {
+                if record.is_refusal() {
+                    return;
+                }
+                let reason = Some(record.reason.as_str());
+                visit(self.adjustment((ItemRef { home, item }, reason), Some(number)));
             }
             return visit(self.adjustment((ItemRef { home, item }, None), Some(number)));
         };
@@ -227,6 +241,20 @@ impl IndexTerms {
         let bucket = PageId::of_bucket(PageKind::Bucket, bucket, region, 0).bytes();
         let seed = self.hash(&[&bucket, buyer.unwrap_or_default().as_bytes()]);
         Sought::Key(xxh3_128_with_seed(unquoted(key).unwrap_or(key).as_bytes(), seed))
+    }
+
+    /// Returns the key that a filed record answers, if it is an adjustment that has one.
+    pub(super) fn key_of_adjustment(self, filed: &FiledRecord<'_>) -> Option<Sought> {
+        if filed.name.kind != PageKind::Adjustments {
+            return None;
+        }
+        let record = AdjustmentRecord::decode(filed.bytes).filter(AdjustmentRecord::is_receipt)?;
+        Some(self.adjustment_key(filed.name.item_ref(), &record.key))
+    }
+
+    pub(super) fn adjustment_key(self, item: ItemRef, key: &str) -> Sought {
+        let seed = self.hash(&[&PageId::of_item(PageKind::Adjustments, item, 0).bytes()]);
+        Sought::Adjustment(xxh3_128_with_seed(unquoted(key).unwrap_or(key).as_bytes(), seed))
     }
 
     /// Returns the candidates for an id or a key.
@@ -265,7 +293,7 @@ impl IndexTerms {
     fn sought(self, sought: Sought) -> Vec<u8> {
         match sought {
             Sought::Id(id) => self.address(id.address()),
-            Sought::Key(hash) => term(TermKind::Key, hash as u64),
+            Sought::Key(hash) | Sought::Adjustment(hash) => term(TermKind::Key, hash as u64),
         }
     }
 

@@ -25,7 +25,7 @@ pub struct HistoryUse {
     /// Whether a named record is in memory, and an `Archive` could file it.
     pub names_retained: bool,
     /// The age of the oldest named record in memory, in ms.
-    age_ms: u64,
+    pub(super) age_ms: u64,
 }
 
 impl<'a> HistoryView<'a> {
@@ -33,6 +33,23 @@ impl<'a> HistoryView<'a> {
     #[inline]
     pub fn is_in_use(self) -> bool {
         !self.is_empty() || (self.ledger.retained_records() > 0 && self.ledger.has_history())
+    }
+
+    /// Returns false if an `Archive` can only forget.
+    pub fn may_file(self) -> bool {
+        !self.is_empty() || self.ledger.has_history()
+    }
+
+    /// Returns whether history may have a record that did not exist at the ledger time `then`.
+    pub fn may_have_got(self, sought: Sought, then: UnixMs) -> bool {
+        match sought {
+            Sought::Id(_) | Sought::Key(_) => self.reaches(then),
+            // No adjustment is filed before the end of its receipt.
+            Sought::Adjustment(_) => {
+                let age_ms = self.ledger.now().0.saturating_sub(then.0);
+                age_ms >= self.ledger.context.settings.receipt_retention_ms
+            }
+        }
     }
 
     /// Returns whether entries that are not yet applied may have filed a record that a statement
@@ -65,6 +82,9 @@ impl<'a> HistoryView<'a> {
     }
 
     pub fn use_by_command(self, command: &Command) -> HistoryUse {
+        if let Some(uses) = self.use_by_adjustment(command) {
+            return uses;
+        }
         let mut uses = HistoryUse::default();
         let named = if let Some(place) = command.placing() {
             return self.use_by_placement(place);

@@ -154,7 +154,7 @@ impl Ledger {
     }
 
     /// Returns the key of the only bucket of a tenant's book.
-    pub(super) fn book_of(&self, tenant: &str) -> Option<BucketRef> {
+    pub(crate) fn book_of(&self, tenant: &str) -> Option<BucketRef> {
         let (item, _) = self.named(OrderBook::of(tenant))?;
         Some(first_bucket(item))
     }

@@ -2,7 +2,7 @@
 //!
 //! | the repeat has | held | expired |
 //! |---|---|---|
-//! | neither | a replay | refused; renewed once the time of its receipt is over |
+//! | neither | a replay | refused |
 //! | `pay_within_ms`, for the first time | the payment begins | renewed, and the payment begins |
 //! | `pay_within_ms`, again | a replay | refused |
 //! | `reacquire` | a replay | renewed |
@@ -28,6 +28,7 @@ use crate::shop::cart::CartPart;
 use crate::validate::{Checked, refuse};
 use crate::{
     Answer, Demand, HoldView, Ledger, PlaceOptions, PlacePlan, PlaceRef, RecordAddress, Refusal,
+    Rule,
 };
 
 /// The effect of a placement on the order that its key has.
@@ -97,9 +98,8 @@ impl Ledger {
         let is_bound = record.has_returned_units()
             || self.substitute_for(place.key_scope(), record.quantity).is_some();
         if let Err(key_reused) = same_request {
-            // Another request may use the key once the time of its receipt is over.
             let is_key_free = record.compacted && !record.parts.has::<PayBy>() && !is_bound;
-            if !is_key_free {
+            if !is_key_free || self.outlasts_its_receipt(place) {
                 return Err(key_reused);
             }
             return self.plan_other_request(place, order, key_reused);
@@ -124,6 +124,12 @@ impl Ledger {
         plan.parts = record.parts.with(&pay_by);
         plan.repeat = Some(OrderRepeat::BeginsPayment(head.address()));
         Ok(plan)
+    }
+
+    /// Returns whether an expired order answers a placement as on its first day. Otherwise its key
+    /// is free once the time of its receipt is over, as it always is for a recorded sale.
+    fn outlasts_its_receipt(&self, place: PlaceRef<'_>) -> bool {
+        self.follows(Rule::ExpiredOrderStaysExpired) && !place.options.paid
     }
 
     /// Plans another request under the free key of an expired order.
@@ -157,6 +163,9 @@ impl Ledger {
             // The payment has a deadline, but nobody has charged for an order that never had all
             // its lines.
             return !was_gathered(expired) && now < pay_by;
+        }
+        if self.outlasts_its_receipt(place) {
+            return false;
         }
         // From this time on, a line can be forgotten before the caller's late confirm arrives.
         let latest_expiry = record.held_since().saturating_add(record.rules.hold.lifetime_ms_max);

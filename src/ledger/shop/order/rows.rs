@@ -5,8 +5,8 @@
 //! A *retained* record is one that its item no longer forgets with the others of its hour
 //! (`holds/bucket/retained.rs`).
 //!
-//! A row is *due* when each of its records is past the retention of its own item. Some rows wait
-//! for more:
+//! A row is *due* when each of its records is past the retention of its own item, and none awaits
+//! its parcel (`shop/shelf/parcels.rs`). Some rows wait for more:
 //!
 //! | row | also waits for |
 //! |---|---|
@@ -77,7 +77,7 @@ impl Ledger {
         let is_due = |hold: &HoldRef<'_>| {
             (!must_be_retained || hold.record.is_retained()) && self.is_past_retention(hold, now)
         };
-        if self.is_in_grace() || !is_due(&first) {
+        if self.awaits_choice() || !is_due(&first) {
             return None;
         }
         if self.leaves_with_its_cart(&first) {
@@ -185,7 +185,7 @@ impl Ledger {
     /// Takes one step of the search for due rows. Returns the command that takes those found, and
     /// the position of the next step.
     pub fn due_sales(&self, cursor: ArchiveCursor) -> (Option<Archive>, Option<ArchiveCursor>) {
-        if !self.follows(Rule::OrdersLeaveWithTheirLines) {
+        if !self.follows(Rule::OrdersLeaveWithTheirLines) || self.keeps_every_sale() {
             return (None, None);
         }
         let ArchiveCursor(from) = cursor;

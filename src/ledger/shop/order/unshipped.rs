@@ -76,7 +76,7 @@ impl ShippingIndex {
 
 impl OrderRef<'_> {
     /// Returns whether the order belongs on the list.
-    fn awaits_shipment(self, ledger: &Ledger) -> bool {
+    pub(crate) fn awaits_shipment(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
         if record.status != RecordStatus::Sold {
             return false;

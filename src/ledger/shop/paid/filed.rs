@@ -51,7 +51,7 @@ impl WantedRows {
         for sought in named {
             match sought {
                 Sought::Id(id) => wanted.addresses.insert(id.address()),
-                Sought::Key(_) => wanted.keys.insert(sought),
+                Sought::Key(_) | Sought::Adjustment(_) => wanted.keys.insert(sought),
             };
         }
         for PaidSale { scope, order_reference, .. } in sales {

@@ -27,6 +27,7 @@ pub(crate) mod cover;
 mod deficit;
 mod dormant;
 mod overdue;
+mod parcels;
 pub(crate) mod shipments;
 pub(crate) mod view;
 mod write_off;
@@ -73,15 +74,18 @@ pub(crate) struct Shelf {
     pledged: Vec<(u16, u64)>,
     #[serde(default, skip_serializing_if = "is_default")]
     shares_shelf: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    reports_parcels: bool,
 }
 
 impl Shelf {
     /// Returns `None` if the bucket has nothing to store.
     pub(crate) fn of(bucket: &Bucket) -> Option<Shelf> {
-        let Bucket { shelf, must_tell_orders, shares_shelf, ref stock, .. } = *bucket;
+        let Bucket { shelf, must_tell_orders, shares_shelf, reports_parcels, ref stock, .. } =
+            *bucket;
         let excess = stock.excess();
         let has_counters = excess > 0 || stock.has_reports() || stock.pledged() > 0;
-        if !bucket.is_on_tracked_shelf() && !must_tell_orders && !has_counters {
+        if !bucket.is_on_tracked_shelf() && !must_tell_orders && !has_counters && !reports_parcels {
             return None;
         }
         Some(Shelf {
@@ -93,6 +97,7 @@ impl Shelf {
             must_tell_orders,
             pledged: stock.pledges().map(|(BucketId(to), units)| (to, units)).collect(),
             shares_shelf,
+            reports_parcels,
         })
     }
 
@@ -101,6 +106,7 @@ impl Shelf {
         bucket.shelf = if self.untracked { None } else { Some(tracked) };
         bucket.must_tell_orders = self.must_tell_orders;
         bucket.shares_shelf = self.shares_shelf;
+        bucket.reports_parcels = self.reports_parcels;
         bucket.stock.set_excess(self.excess);
         for (to, units) in self.pledged {
             bucket.stock.pledge(BucketId(to), units);

@@ -32,19 +32,24 @@ pub(crate) struct ClusterLimits {
     items_per_shard: u64,
     /// The shortest retention of any shard.
     sold_retention_ms: u64,
-    /// The shortest history of any shard; 0 if old sales are forgotten instead of filed.
+    /// The shortest history of any shard; 0 if old sales are not filed.
     #[schema(required = false)]
     history_ms: u64,
-    /// After a change of the retention: the sales that are older, and are forgotten for good.
+    /// True while a cluster without history keeps every sale in memory. Setting `history_ms`, also
+    /// to 0, ends that. So does a retention below 90 days.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    keeps_every_sale: bool,
+    /// After a change that lets old sales leave memory: those that are forgotten for good.
     #[serde(skip_serializing_if = "Option::is_none")]
     sales_to_forget: Option<u64>,
-    /// After a change of the retention: the sales that are older, and move into the history.
+    /// After such a change: the sales that move into the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     sales_to_file: Option<u64>,
     /// After a change of the history: the filed rows that are older, and are forgotten for good.
     #[serde(skip_serializing_if = "Option::is_none")]
     filed_to_forget: Option<u64>,
-    /// The items whose `limit_per_buyer` the new retention applies to a shorter time.
+    /// Until the cluster is upgraded: the items whose `limit_per_buyer` would last less long.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     limited: Option<AffectedItems>,
@@ -113,8 +118,8 @@ pub(crate) struct PutLimits {
     /// The most items of a shard. A limit below the present number deletes none.
     #[schema(minimum = 1, maximum = 16_000_000)]
     items_per_shard: Option<u64>,
-    /// How long a sale stays in memory and counts against `limit_per_buyer`; at least
-    /// `cluster.receipt_retention_ms`. It is then filed, or without history forgotten.
+    /// How long a sale stays in memory; at least `cluster.receipt_retention_ms`. It is then filed.
+    /// Without history, a time below 90 days lets it be forgotten.
     #[schema(minimum = 1, maximum = 316_224_000_000_u64)]
     sold_retention_ms: Option<u64>,
     /// The age up to which a filed sale is found and can be returned; 0 ends the history. Older
@@ -173,15 +178,15 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     fields.finish()?;
     let PutLimits { items_per_shard: items_max, sold_retention_ms, history_ms } = request;
     if history_ms.is_some_and(|ms| ms > 0) {
-        state
-            .require_one_home("History", "A longer retention keeps old sales in memory instead.")?;
+        state.require_one_home("History", "Until then, old sales stay in memory by default.")?;
     }
     let change = LimitChange { items_max, sold_retention_ms, history_ms };
     let effects = state.gateway.effects_of(change, state.access.now(), NAMED_MAX + 1);
     let missing = if is_dry_run { Vec::new() } else { propose(state, call, change).await? };
+    let moves_sales = sold_retention_ms.is_some() || effects.forgotten + effects.filed > 0;
     let body = ClusterLimits {
-        sales_to_forget: sold_retention_ms.and(Some(effects.forgotten)),
-        sales_to_file: sold_retention_ms.and(Some(effects.filed)),
+        sales_to_forget: moves_sales.then_some(effects.forgotten),
+        sales_to_file: moves_sales.then_some(effects.filed),
         filed_to_forget: history_ms.and(Some(effects.rows_forgotten)),
         limited: AffectedItems::of(&effects.limited),
         unshipped: AffectedItems::of(&effects.unshipped),
@@ -261,12 +266,16 @@ impl ClusterLimits {
                 history_bytes: history.bytes,
             }
         };
+        let keeps_every_sale = shards.iter().any(|(shard, now)| {
+            now.keeps_every_sale && (missing.contains(shard) || !change.decides_on_old_sales())
+        });
         let shards: Vec<_> = shards.iter().map(describe).collect();
         let least = |limit: fn(&ShardUsage) -> u64| shards.iter().map(limit).min().unwrap_or(0);
         ClusterLimits {
             items_per_shard: least(|shard| shard.items_per_shard),
             sold_retention_ms: least(|shard| shard.sold_retention_ms),
             history_ms: least(|shard| shard.history_ms),
+            keeps_every_sale,
             missing: missing.iter().map(|shard| shard.0).collect(),
             shards,
             ..ClusterLimits::default()

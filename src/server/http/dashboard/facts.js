@@ -8,7 +8,7 @@ import { admittedShare, shortfall } from "./stock.js";
  *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
  *   regions: Record<string, {quota: number, floor?: number}>, layout: {buckets: unknown[]},
- *   collapsed?: boolean,
+ *   collapsed?: boolean, limit_period_ms?: number,
  *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string}, ships?: boolean,
  *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
@@ -68,12 +68,14 @@ function shelfCard(stock) {
 /** @param {Stock} stock @param {Definition} definition */
 function rulesCard({ on_request, on_hand, shipped }, definition) {
   const { hold, limit_per_buyer, sale, created_at, metadata, sold_retention_ms } = definition;
+  const period_ms = limit_per_buyer && definition.limit_period_ms;
   const notes = Object.entries(metadata).map(([name, value]) =>
     /** @type {[string, Node]} */ ([name, verbatim(value)]));
   return card("Rules", factList([
     ["A hold lasts", duration(hold.ttl_ms)],
     ["Extensions", count(hold.max_extends)],
     ["Limit for each buyer", limit_per_buyer ? plural(limit_per_buyer, "unit") : "none"],
+    ["A sale counts for", !!period_ms && duration(period_ms)],
     ["Sale opens", sale?.opens_at && clock(sale.opens_at)],
     ["Sale closes", sale?.closes_at && clock(sale.closes_at)],
     ["Sales are kept at least", !!sold_retention_ms && duration(sold_retention_ms)],

@@ -111,7 +111,7 @@ pub(crate) struct VoidRequest {
     buyer: Option<String>,
     /// The region that the placement named.
     region: Option<String>,
-    /// True remembers the end as long as a sale, as for an order.
+    /// Send true before a refund. After a restore, the call then waits for the reopening.
     #[serde(rename = "final")]
     is_final: Option<bool>,
 }
@@ -169,7 +169,7 @@ pub(crate) struct ReleaseRequest {
     /// The reason, at most 128 bytes.
     #[schema(min_length = 1, max_length = 128)]
     reason: Option<String>,
-    /// True remembers the end as long as a sale, as for an order.
+    /// Send true before a refund. After a restore, the call then waits for the reopening.
     #[serde(rename = "final")]
     is_final: Option<bool>,
 }
@@ -444,7 +444,7 @@ operations! {
         hold: String,
         /// The reason, at most 128 bytes.
         reason: Option<String>,
-        /// True remembers the end as long as a sale, as for an order.
+        /// Send true before a refund. After a restore, the call then waits for the reopening.
         #[serde(rename = "final")]
         is_final: Option<bool>,
     },
@@ -479,7 +479,7 @@ operations! {
         buyer: Option<String>,
         /// The region that the placement named.
         region: Option<String>,
-        /// True remembers the end as long as a sale, as for an order.
+        /// Send true before a refund. After a restore, the call then waits for the reopening.
         #[serde(rename = "final")]
         is_final: Option<bool>,
     },

@@ -36,10 +36,14 @@ pub(crate) struct ItemRequest {
     /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     #[schema(nullable = false)]
     hold: Option<HoldRules>,
-    /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as it is within the retention: 90 days by default. Each placement then needs a `buyer`.
+    /// How many units a buyer may have held and sold at once within a region. Each placement then
+    /// needs a `buyer`.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     limit_per_buyer: Option<u64>,
+    #[doc = "How long a sale counts against the limit, in ms from its placement. By default it \
+             counts until the item is closed. Without it the item keeps its value; 0 removes that."]
+    #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
+    limit_period_ms: Option<u64>,
     /// The period in which holds can be placed.
     #[schema(nullable = false)]
     sale: Option<SaleWindow>,
@@ -99,11 +103,14 @@ pub(crate) struct ItemBody {
     regions: BTreeMap<String, RegionSpec>,
     /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     hold: HoldRules,
-    /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as it is within the retention: 90 days by default.
+    /// How many units a buyer may have held and sold at once within a region.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     limit_per_buyer: Option<u64>,
+    /// How long a sale counts against the limit, in ms. If absent, until the item is closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    limit_period_ms: Option<u64>,
     /// The period in which holds can be placed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -186,6 +193,7 @@ impl From<ItemView> for ItemBody {
             local_regions,
             shares_shelf: _,
             closed_in_pause: _,
+            limit_period_ms,
         } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
@@ -210,6 +218,7 @@ impl From<ItemView> for ItemBody {
             regions: regions.collect_tree(),
             hold: rules_body(definition.rules),
             limit_per_buyer: definition.limit_per_buyer,
+            limit_period_ms,
             sale,
             buyer_required: definition.buyer_required,
             draw: draw.map(|draw| DrawSource { source: draw.source }),

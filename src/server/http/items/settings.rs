@@ -20,6 +20,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         local_regions: fields.boolean("local_regions"),
         shares_shelf: false,
         closed_in_pause: false,
+        limit_period_ms: fields.integer("limit_period_ms", 0, SOLD_RETENTION_MS_MAX),
     }
 }
 

@@ -51,6 +51,8 @@ use crate::storage::{CheckpointState, LogPosition};
 /// The oldest ledger time that answers the repeat of an undecided order, in ms. Only entries
 /// advance that time, so on an idle shard no payment's deadline would ever pass.
 const WAITING_ORDER_LAG_MS_MAX: u64 = 1_000;
+/// The same for a refusal by a buyer's earlier sales, whose period may have ended.
+const LIMIT_LAG_MS_MAX: u64 = 60_000;
 
 /// A callback that receives the time taken to apply each entry.
 pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
@@ -228,10 +230,14 @@ impl Replica {
         if state.is_behind() || self.schema.is_ahead_of(&state.ledger) {
             return true;
         }
-        if !answer.shows_waiting_order() {
+        let lag_ms_max = if answer.shows_waiting_order() {
+            WAITING_ORDER_LAG_MS_MAX
+        } else if answer.depends_on_earlier_sales() {
+            LIMIT_LAG_MS_MAX
+        } else {
             return false;
-        }
-        let is_old = |now: UnixMs| now.0 > state.ledger.now().0 + WAITING_ORDER_LAG_MS_MAX;
+        };
+        let is_old = |now: UnixMs| now.0 > state.ledger.now().0 + lag_ms_max;
         state.time().is_none_or(is_old)
     }
 

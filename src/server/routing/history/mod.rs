@@ -2,7 +2,7 @@
 //!
 //! | the lookup finds | a read | a change |
 //! |---|---|---|
-//! | the record | is answered from its row | follows a `Recall` |
+//! | the record | is answered from its row | follows a `Recall`, unless it repeats an adjustment |
 //! | nothing | is repeated, and passes now | the same |
 //! | no complete answer | is not served | the same |
 //!

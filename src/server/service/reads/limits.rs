@@ -29,6 +29,13 @@ impl LimitEffects {
         let history_ms = change.history_ms.unwrap_or(ledger.capacity().history_ms);
         let history = ledger.history();
         self.rows_forgotten += history.figures_of(history.older_than(history_ms, now)).rows;
+        if ledger.capacity().keeps_every_sale {
+            if !change.decides_on_old_sales() {
+                return;
+            }
+            let fate = if history_ms > 0 { &mut self.filed } else { &mut self.forgotten };
+            *fate += ledger.sales_beyond_retention();
+        }
         let Some(ms) = change.sold_retention_ms else { return };
         let leaving = ledger.sales_older_than(ms, now);
         let gone = if history_ms > ms { ledger.sales_older_than(history_ms, now) } else { leaving };

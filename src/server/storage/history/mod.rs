@@ -148,8 +148,8 @@ impl ShardHistory {
             let filter = self.filter.read();
             !filter.may_have(key) && listed.newest_lack(filter.end, key)
         });
-        // A record that did not exist then can only have been placed later.
-        is_filtered || self.absent.lock().get(&sought).is_some_and(|then| !listed.reaches(*then))
+        let is_still_absent = |then: &UnixMs| !listed.may_have_got(sought, *then);
+        is_filtered || self.absent.lock().get(&sought).is_some_and(is_still_absent)
     }
 
     /// Notes the result of a complete lookup at the ledger time `now`.

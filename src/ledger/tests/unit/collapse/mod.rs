@@ -145,7 +145,7 @@ fn replica_refers_no_key_until_it_shows_the_collapse() {
 }
 
 #[test]
-fn referred_void_stops_a_delayed_replacement_and_lasts_as_long_as_its_verdict() {
+fn referred_void_stops_a_delayed_replacement_and_lasts() {
     for region in REGIONS {
         let mut shop = limited(9);
         let places @ [first, ended @ ..] = &shop.shoes::<4>(region);
@@ -159,7 +159,7 @@ fn referred_void_stops_a_delayed_replacement_and_lasts_as_long_as_its_verdict() 
         }
         shop.wait(9 * kit::DAY_MS);
         let is_void = |it| shop.send(placing(it)) == Answer::Refused(KeyVoided);
-        assert_eq!(ended.each_ref().map(is_void), [false, true, true]);
+        assert_eq!(ended.each_ref().map(is_void), [true; 3]);
     }
 }
 

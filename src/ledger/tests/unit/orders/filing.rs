@@ -89,8 +89,15 @@ impl FilingShop {
         ours.0
     }
 
-    /// Recalls the rows that a command names, and applies it.
+    /// Recalls the rows that a command names, and applies it, unless it repeats a filed adjustment.
     pub(super) fn send(&mut self, command: Command) -> Answer {
+        let history = self.ledger.history();
+        let hit = history.use_by_command(&command).absent.into_iter().find_map(|it| self.filed(it));
+        if let Some(answer) = hit.and_then(|hit| history.answer_adjustment(&command, &hit)) {
+            // The entry keeps the log's indexes those of a shop that has no history.
+            self.enter(Command::Advance);
+            return answer;
+        }
         self.recall_for(&command);
         self.enter(command)
     }

@@ -67,11 +67,12 @@ impl OrderShop {
         OrderShop::of_version(SchemaVersion::NEWEST, total, rules)
     }
 
-    /// As [`OrderShop::new`], and keeps receipts for a day and sales for 90.
+    /// As [`OrderShop::new`], keeps receipts for a day, and forgets sales after 90.
     pub(super) fn with_usual_retention(total: u64) -> OrderShop {
         let mut shop = OrderShop::new(total, &unlimited());
         let settings = &mut shop.ledger.context.settings;
         (settings.receipt_retention_ms, settings.sold_retention_ms) = (DAY, 90 * DAY);
+        shop.ledger.change_limits(LimitChange { history_ms: Some(0), ..LimitChange::default() });
         shop
     }
 

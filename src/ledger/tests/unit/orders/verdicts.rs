@@ -67,6 +67,9 @@ fn edited_basket_is_renewed_on_its_second_day_and_its_old_id_is_unknown() {
     assert!(matches!(shop.refusal(edit.clone()), HoldExpired { .. }), "a late confirm serves");
     shop.sell("bob", "b*9");
     shop.reach_day(2);
+    let Command::Place(mut edit) = edit else { unreachable!() };
+    edit.options.reacquire = true;
+    let edit = Command::Place(edit);
     let new = shop.grant(edit.clone());
     assert_eq!((items(&new), new.reference.as_deref()), (vec!["c".into()], Some("o7")));
     assert_eq!((shop.read(first.id).replaced_by(), shop.grant(edit).id), (Some(new.id), new.id));
@@ -78,7 +81,7 @@ fn edited_basket_is_renewed_on_its_second_day_and_its_old_id_is_unknown() {
 #[test]
 fn refused_renewal_shows_the_expired_order_and_a_pause_stays_a_pause() {
     let mut shop = OrderShop::with_usual_retention(1);
-    let order = shop.order("ann", "a b");
+    let order = paid(&shop.order("ann", "a b"));
     let old = shop.grant(order.whole());
     shop.reach_day(2);
     shop.sell("bob", "b");
@@ -157,8 +160,9 @@ fn renewal_waits_for_the_old_lines_and_never_repeats_an_exchange() {
 }
 
 #[test]
-fn expired_key_takes_another_body_after_its_receipt_unless_its_payment_has_begun() {
-    let mut shop = OrderShop::with_usual_retention(9);
+fn expired_key_of_version_11_takes_another_body_after_its_receipt_unless_its_payment_has_begun() {
+    let mut shop = OrderShop::of_version(SchemaVersion(11), 9, &unlimited());
+    shop.ledger.context.settings.sold_retention_ms = 90 * DAY;
     let mut orders = [shop.order("ann", "a"), paying(&shop.order("ann", "a"), 0)];
     for order in &mut orders {
         shop.grant(order.whole());
@@ -235,7 +239,7 @@ fn book_can_hold_units_for_a_transfer_and_edits_keep_that_deadline() {
 }
 
 #[test]
-fn final_release_or_void_of_a_single_hold_is_kept_like_a_sale() {
+fn release_or_void_of_a_single_hold_is_kept_like_a_sale() {
     for (item, was_ended) in [("a", false), ("a", true), ("hall", false)] {
         let mut shop = OrderShop::with_usual_retention(9);
         let [released, voided, plain] = [(); 3].map(|()| shop.single("ann", item, false));
@@ -251,7 +255,7 @@ fn final_release_or_void_of_a_single_hold_is_kept_like_a_sale() {
         assert!(ends.iter().all(|it| matches!(shop.ledger.precheck(it), Precheck::Answer(_))));
         shop.reach_day(89);
         assert!(matches!(shop.refusal(released), HoldReleased { .. }));
-        assert_eq!((shop.refusal(voided), shop.knows(&second)), (KeyVoided, false));
+        assert_eq!((shop.refusal(voided), shop.knows(&second)), (KeyVoided, true));
         shop.reach_day(91);
         assert_eq!(shop.ledger.retained_records(), 0);
     }

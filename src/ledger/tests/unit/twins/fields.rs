@@ -126,6 +126,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         shelf: _,
         must_tell_orders: _,
         shares_shelf: _,
+        reports_parcels: _,
         // Derived. The slots' indexes of keys, buyers and deadlines are compared by their readers.
         stock,
         is_book,
@@ -216,6 +217,8 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
             "a referred hold",
             bucket(&|it| it.records().any(|(_, it)| it.parts.has::<ReferredHold>())),
         ),
+        ("a reported parcel", bucket(&|it| it.reports_parcels)),
+        ("a buyer's filed units", bucket(&Bucket::has_filed_units)),
         ("a reported write-off", bucket(&|it| it.stock.reports().any(|(_, units)| units > 0))),
         ("a lowering", duty(|it| matches!(it, Duty::Lower { .. }))),
         ("a deletion", duty(|it| matches!(it, Duty::Delete { .. }))),

@@ -134,7 +134,7 @@ impl Market {
             self.recover();
         } else if step == STEPS * 3 / 4 {
             self.break_invariant();
-        } else if step == STEPS * 4 / 5 {
+        } else if step == STEPS * 7 / 10 {
             for goods in [Goods::Spread, Goods::Regions] {
                 self.at_home(goods, Command::Collapse(Collapse { name: goods.name() }));
             }

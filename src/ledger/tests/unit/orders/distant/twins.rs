@@ -109,7 +109,14 @@ impl TwinShop {
             if order.erased_lines().is_some() && self.shop.now > 90 * DAY { 0 } else { listed };
         let line = |it: &HoldView| format!("{} {:?}", figures(it), order.billable(it));
         let lines = Vec::from_iter(self.shop.lines(&order).iter().map(line));
-        let sums = CATALOG.map(|it| self.shop.sums(it.0));
+        let sums = CATALOG.map(|(item, ships, _)| {
+            let mut sums = self.shop.sums(item);
+            // A distant line that never ships is filed without its order, and counts as shipped.
+            if !ships && self.shop.now > 90 * DAY {
+                sums[3] = 0;
+            }
+            sums
+        });
         let mut erased = order.erased_lines().cloned();
         erased.iter_mut().for_each(|it| it.goods.sort());
         format!("{} listed={listed} {lines:?} {sums:?} {erased:?}", figures(&order))

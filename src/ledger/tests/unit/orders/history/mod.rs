@@ -1,10 +1,12 @@
 //! Filed sales: their way into a volume and back, and their end.
 //!
-//! `history/twins.rs` has random histories, and `history/forgetting.rs` the rules that also hold
-//! without history.
+//! `history/twins.rs` has random histories, `history/lasting.rs` the answers that no time changes,
+//! and `history/forgetting.rs` the rules that also hold without history.
 
 #[cfg(test)]
 mod forgetting;
+#[cfg(test)]
+mod lasting;
 #[cfg(test)]
 mod twins;
 
@@ -166,11 +168,11 @@ fn full_volume_leaves_whole_orders_to_the_next() {
 }
 
 #[test]
-fn filed_key_keeps_its_verdict_and_an_abandoned_one_is_forgotten() {
+fn filed_key_keeps_its_verdict() {
     let mut shop = FilingShop::new();
-    let [mut paid, refunded, voided, abandoned] = [(); 4].map(|()| shop.order("ann", "a*2"));
+    let [mut paid, refunded, voided] = [(); 3].map(|()| shop.order("ann", "a*2"));
     let (order, released) = (shop.buy(paid.whole()), shop.grant(refunded.whole()));
-    for command in [cancel(&released), void(&voided), abandoned.whole()] {
+    for command in [cancel(&released), void(&voided)] {
         shop.send(command);
     }
     shop.reach_day(92);
@@ -184,10 +186,9 @@ fn filed_key_keeps_its_verdict_and_an_abandoned_one_is_forgotten() {
         assert!(matches!(shop.refusal(refunded.whole()), HoldReleased { .. }));
         assert_eq!(shop.refusal(voided.whole()), Refusal::KeyVoided);
     }
-    assert_eq!((shop.free("a"), shop.grant(abandoned.whole()).state), (8, Held));
+    assert_eq!(shop.free("a"), 8);
 }
 
-/// The gate prevents this log. A restarted replica must still find the same record for the key.
 #[test]
 fn repeat_of_a_refused_change_seeks_its_filed_refusal() {
     let mut shop = FilingShop::new();
@@ -201,10 +202,10 @@ fn repeat_of_a_refused_change_seeks_its_filed_refusal() {
     assert!(matches!(uses.absent[..], [crate::shop::history::Sought::Key(_)]), "{uses:?}");
 }
 
+/// The gate prevents this log. A restarted replica must still find the same record for the key.
 #[test]
-fn recalled_sale_takes_no_key_from_a_newer_one_and_counts_against_no_limit() {
+fn recalled_sale_takes_no_key_from_a_newer_one() {
     let mut shop = FilingShop::new();
-    shop.send(definition_of("a", None, definition()));
     let placement = shop.single("ann", "a*3", false);
     let old = shop.buy(placement.clone());
     shop.reach_day(92);
@@ -215,7 +216,6 @@ fn recalled_sale_takes_no_key_from_a_newer_one_and_counts_against_no_limit() {
         shop.recall(&shop.row_of(&old));
         let repeat = shop.refusal(placement.clone());
         assert!(matches!(repeat, HoldConfirmed { hold } if hold.id == new.id && new.id != old.id));
-        shop.grant(shop.single("ann", "a", false));
     }
 }
 
@@ -286,7 +286,12 @@ fn filing_changes_the_figures_as_forgetting_does_and_a_recall_changes_none() {
         let (order, lines) = shop.sell("ann", "a*4 b");
         shop.grant(ship(lines[0].id, 2));
         shop.grant(take_back(lines[0].id, Some(1), PARCEL));
-        let holds = [order, shop.buy(shop.cart("bob", "b"))];
+        shop.grant(ship_order(&order, None));
+        let cart = shop.buy(shop.cart("bob", "b"));
+        for hold in [cart.id, shop.lines(&cart)[0].id] {
+            shop.grant(ship(hold, 1));
+        }
+        let holds = [order, cart];
         shop.reach_day(92);
         let audits = ["a", "b"].map(|item| shop.ask(&Query::Audit(named(item))));
         let figures = Figures { pages_dirty: 0, ..shop.ledger.figures() };

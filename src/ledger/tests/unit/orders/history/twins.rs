@@ -1,7 +1,7 @@
 //! One ledger never forgets a sale. The other files, recalls and restarts at random.
 //!
-//! They answer alike as long as no order expires, no buyer has a limit, and each sale of an
-//! untracked item ships. Only the sequences of their ids differ.
+//! Days pass, orders expire or stay unshipped, and old calls are repeated. Both ledgers answer
+//! alike; only the sequences of their ids differ.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -13,6 +13,8 @@ use crate::tests::cart_shop::DAMAGED_PARCEL;
 const SEEDS: u64 = 3;
 const STEPS: usize = 240;
 const FOR_EVER_DAYS: u64 = 36_600;
+/// Of `a`. Most buyers reach it.
+const LIMIT: u64 = 12;
 const TENANTS: [&str; 2] = ["t", "u"];
 const BUYERS: [&str; 3] = ["ann", "bob", "cy"];
 const REFERENCES: [&str; 2] = ["o1", "o2"];
@@ -63,7 +65,7 @@ struct FilingTwins {
     /// The tenant of the present step.
     tenant: &'static str,
     holds: Vec<Both<HoldView>>,
-    /// The calls for holds so far, each with its tenant.
+    /// The calls with a key so far, each with its tenant.
     past: Vec<(&'static str, Both<Command>)>,
 }
 
@@ -84,11 +86,16 @@ impl FilingTwins {
                 let rules = match item {
                     "card" => gift_card(),
                     "pass" => bundle_of(&[("a", 2), ("b", 1)]),
+                    "a" => Definition { limit_per_buyer: Some(LIMIT), ..unlimited() },
                     _ => unlimited(),
                 };
                 twins.send(|_, _| definition_of(item, Some(999), rules.clone()));
             }
             twins.send(|shop, _| shop.count(tenant, "c", 900));
+            // The tenant's first parcel.
+            let first = twins.send(|shop, _| shop.order("ann", "b").whole()).expect("an order");
+            twins.send(|_, side| pay(&first[side]));
+            twins.send(|_, side| ship_order(&first[side], None));
         }
         twins
     }
@@ -102,7 +109,7 @@ impl FilingTwins {
         keeper.last_index = filer.last_index - 1;
         let kept = keeper.send(commands[0].clone());
         assert_eq!(outline(&kept), outline(&filed), "{:?}", commands[1]);
-        if matches!(commands[0].scope(), Scope::Placing(_) | Scope::Hold { .. }) {
+        if commands[0].is_keyed() {
             self.past.push((self.tenant, commands));
         }
         match (kept, filed) {
@@ -111,7 +118,7 @@ impl FilingTwins {
         }
     }
 
-    /// Takes a hold to its end: it is edited, released, or paid and shipped.
+    /// Takes a hold to its end: it is edited, released, left alone, or paid and perhaps shipped.
     fn finish(&mut self, hold: &Both<HoldView>) {
         let [kept, filed] = [0, 1].map(|side| self.shops[side].lines(&hold[side]));
         let lines = Vec::from_iter(kept.into_iter().zip(filed).map(Both::<HoldView>::from));
@@ -121,6 +128,10 @@ impl FilingTwins {
             }
         }
         let own = &hold[0];
+        // Only an order keeps its key when it expires.
+        if (own.is_order() || own.state != Held) && self.random.chance(10) {
+            return;
+        }
         if own.state == Held {
             let (choice, reference) = (self.random.below(10), *self.random.pick(&REFERENCES));
             let next =

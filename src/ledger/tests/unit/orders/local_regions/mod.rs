@@ -141,3 +141,19 @@ fn order_borrows_for_two_regions_from_a_third() {
     assert_eq!(run.enter(&[calls::Call::Order(vec![wish(1), wish(2)])]), Ok(()));
     assert!(run.seen.contains("order"), "{:?}", run.trace);
 }
+
+#[test]
+fn edit_to_fewer_units_is_granted_in_a_shortage_with_and_without_a_collapse() {
+    use self::calls::{Call, Wish};
+    for collapse in [None, Some(Call::Collapse)] {
+        let mut run = Run::new(&Beginning::with_regions(&[(0, 0), (3, 0), (3, 0)]));
+        let basket = |units| vec![Wish { region: 2, units, is_kit: false }];
+        let counted = Some(CountedUnits { on_hand: 4, shipped: 0 });
+        let count = Call::Count(ShelfReport { counted, allowance: None });
+        let baskets = [(); 2].map(|()| Call::Order(basket(3)));
+        for call in baskets.into_iter().chain(collapse).chain([count, Call::Edit(0, basket(2))]) {
+            assert_eq!(run.enter(&[call]), Ok(()));
+        }
+        assert!(run.seen.contains("edit"), "{:?}", run.trace);
+    }
+}

@@ -67,7 +67,8 @@ impl RegionModel {
     /// Judges a change of the units that each region has taken. This is the law.
     fn of_trade(&self, before: &[u64], after: &[u64]) -> Verdict {
         let buyers = Vec::from_iter((0..after.len()).filter(|at| after[*at] > before[*at]));
-        if buyers.is_empty() {
+        let takes_no_more = after.iter().sum::<u64>() <= before.iter().sum();
+        if buyers.is_empty() || (self.is_collapsed && takes_no_more) {
             return Verdict::Granted;
         }
         if buyers.iter().any(|at| self.regions[*at].is_closed) {

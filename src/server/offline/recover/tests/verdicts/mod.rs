@@ -21,7 +21,7 @@ use self::run::{ModelRun, TTL};
 
 const TENANT: &str = "north";
 const BUYER: &str = "ann";
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 260;
 
 /// The events that the seeds must reach on any number of shards, and how often.
 const FLOORS: [(&str, usize); 14] = [

@@ -78,9 +78,7 @@ impl ModelRun {
         let cluster = ModelCluster::new(homes);
         let allows_history = homes.keeps_tenants_whole();
         let has_history = allows_history && seed % 2 == 1;
-        if allows_history {
-            cluster.set_history(if has_history { 3_660 * DAY } else { 0 });
-        }
+        cluster.set_history(if has_history { 3_660 * DAY } else { 0 });
         let wire = ModelWire::new(cluster.clone(), seed);
         let book = home_shard(OrderBook::of(TENANT), shards).0;
         let items = [("shirt", book), ("cap", (book + 1) % shards)].map(|(stem, shard)| {
@@ -432,6 +430,8 @@ impl ModelRun {
         // A call that joins another's gathering order gives it no time to pay.
         let may_lack_time = has_steps && expiries > 0 && self.protocols.len() > 1;
         let is_overdue = match (call.protocol, call.is_paid) {
+            // It never renews an order, and a late confirm works only for a day.
+            (Released, true) if self.now >= record.placed_at + DAY => true,
             (Released, true) => may_have_expired && (has_steps || expiries > 0),
             // It places again only once.
             (Today(_), true) => expiries > 1,
