@@ -91,7 +91,7 @@ pub(crate) const SHOP_ABILITIES: [&str; 8] = [
     "orders of more than 32 lines",
     "keeping an order's units while its payment is open (`hold_for_payment_ms`)",
     "changing the stock of several items at once, as `item receive` and `item move` do",
-    "the history of old sales, which stay in memory instead",
+    "the history of old sales, so these stay in memory or are forgotten",
 ];
 
 /// Says what a shop lacks in a cluster with these homes, if anything.

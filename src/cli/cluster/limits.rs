@@ -19,7 +19,8 @@ use crate::{CliError, GlobalArgs};
 const LIMITS: &str = "/admin/v1/limits";
 const FORGOTTEN: &str = "A forgotten sale cannot be returned, and its key can buy again";
 const KEEPS_EVERY_SALE: &str = "there is no history, so every sale stays in memory, however old. \
-    File old sales with --history 3660d, or forget them with --history off";
+    To file old sales, run `holdfast regroup`, or with one shard pass --history 3660d. To forget \
+    them, pass --history off";
 const SHORTER_HISTORY: &str = "Sales and adjustments that are older than the new history are \
     forgotten for good. Those sales cannot be returned, and `item receive` no longer recognises \
     those delivery notes, so it asks for the --date of new ones";
@@ -234,7 +235,11 @@ fn table_of(limits: &LimitsView) -> Table {
             grouped(shard.most() as f64),
             bar(shard.items, shard.most(), 12),
             grouped(shard.sales as f64),
-            exact_span(shard.sold_retention_ms),
+            if limits.keeps_every_sale {
+                "ever".to_owned()
+            } else {
+                exact_span(shard.sold_retention_ms)
+            },
             if shard.history_ms > 0 { exact_span(shard.history_ms) } else { "off".to_owned() },
             grouped(shard.filed as f64),
         ]);

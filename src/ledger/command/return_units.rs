@@ -108,6 +108,9 @@ impl Return {
         let (hold, operation) = ledger.operation(&self.hold, &self.tenant, &self.key, arguments)?;
         let record = hold.record;
         record.check_own_return(options, is_orphan)?;
+        if options.lines && record.has_requested_lines() {
+            ledger.check_vouchers_of_cart(&hold)?;
+        }
         if record.returns_only_lines(options) {
             let parts = ledger.parts_after_return(&hold, None, ReturnTotals::default(), options);
             return Ok(Transition { parts, ..hold.change(operation, HoldEffect::Nothing) });

@@ -55,6 +55,15 @@ pub(super) async fn card_stays_spent_while_the_buyer_keeps_goods(shop: Clerk<'_>
         asks_for(shop.act(&order, "return", "back", body).await, "returned-lines");
     }
     shop.has_sold("coat=1 card=5000").await;
+
+    let cart = json!({"buyer": "ann", "quantity": 1, "lines": units("card=700")});
+    let cart =
+        shop.does(&says(hold(shop, "hat", "cart", cart).await, "201"), "confirm", json!({})).await;
+    shop.does(&cart, "ship", json!({})).await;
+    asks_for(shop.act(&cart, "return", "back", json!({"lines": true})).await, "returned-lines");
+    shop.does(&cart, "return", json!({"after_shipment": true})).await;
+    shop.does(&cart, "return", json!({"lines": true})).await;
+    shop.has_sold("hat=0 card=5000").await;
 }
 
 pub(super) async fn refused_change_is_final_and_takes_no_room(shop: Clerk<'_>) {

@@ -6,10 +6,10 @@ use futures_util::FutureExt;
 
 use crate::harness::Plan;
 use crate::workload::year::Chore::{
-    self, Cancel, CancelCart, CancelOrder, CancelOrphans, ChangeOrder, Count, CountAcrossParcels,
-    Deliver, EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate,
-    Recount, RefundLate, RefundUnplaced, Sell, SellAfterWait, SellCart, SellFromEither, SellOrder,
-    Ship, ShipCart, ShipOrder, TakeBack, TakeBackOrder,
+    self, Cancel, CancelCart, CancelOrder, ChangeOrder, Count, CountAcrossParcels, Deliver,
+    EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate, Recount,
+    RefundLate, RefundUnplaced, Sell, SellAfterWait, SellCart, SellFromEither, SellOrder, Ship,
+    ShipCart, ShipOrder, TakeBack, TakeBackOrder,
 };
 use crate::workload::year::Good::{
     self, Cup, FarCup, GiftSet, Lamp, Mug, Night, Print, Seat, Voucher,
@@ -35,7 +35,7 @@ const CALENDAR: [(u64, Option<PaidSales>); 9] = [
 const QUIET_DAYS: [u64; 2] = [2, 30];
 
 /// The chores of one day, with the number of each.
-const CHORES: [(Chore, usize); 22] = [
+const CHORES: [(Chore, usize); 21] = [
     (Sell, 3),
     (SellCart, 4),
     (SellAfterWait, 1),
@@ -43,7 +43,6 @@ const CHORES: [(Chore, usize); 22] = [
     (ShipCart, 1),
     (Cancel, 5),
     (CancelCart, 1),
-    (CancelOrphans, 1),
     (TakeBack, 4),
     (Exchange, 3),
     (Deliver, 2),
@@ -73,19 +72,14 @@ const ONE_SHARD_CHORES: [(Chore, usize); 7] = [
 
 async fn keeps_its_laws(plan: Plan, goods: &[Good]) {
     let day = CHORES.iter().chain(ONE_SHARD_CHORES.iter().filter(|_| plan.shards == 1));
-    let mut chores: Vec<_> = day.flat_map(|&(chore, times)| vec![chore; times]).collect();
+    let chores: Vec<_> = day.flat_map(|&(chore, times)| vec![chore; times]).collect();
     let Some(mut year) = Box::pin(Year::open(plan, goods)).await else { return };
-    // With history, a bundle leaves memory only together with its parts.
-    chores.retain(|chore| *chore != CancelOrphans || !year.has_history());
     year.work(&[Sell, SellCart, SellCart, SellOrder, Deliver].repeat(5)).await;
     year.trade(&chores).await;
     let mut quiet_days = QUIET_DAYS.into_iter().peekable();
     for (hour, fire) in CALENDAR {
         while let Some(day) = quiet_days.next_if(|day| day * DAY < hour) {
-            // An order that has only expired is not filed, so its retention limits the payment.
-            if day == QUIET_DAYS[0] || !year.has_history() {
-                Box::pin(year.await_transfer()).await;
-            }
+            Box::pin(year.await_transfer()).await;
             year.jump_to(day * DAY).await;
         }
         year.jump_to(hour - fire.map_or(0, |_| BACKUP_AGE)).await;

@@ -85,12 +85,16 @@ async fn limit_and_list_to_ship_outlast_the_retention() {
     assert_eq!(each(&Value::from(clerk.to_ship(9).await), "id"), json!([unshipped["id"]]));
     clerk.does(&unshipped, "return", json!({})).await;
     has(&clerk.figures("mug").await, json!({"sold": 1}));
+
+    let kept = clerk.define("card", json!({"limit_per_buyer": 1})).await;
+    let ended = clerk.define("card", json!({"limit_per_buyer": 1, "limit_period_ms": null})).await;
+    assert_eq!(each(&json!([kept, ended]), "limit_period_ms"), json!([7 * 86_400_000, null]));
 }
 
 #[tokio::test]
 async fn cluster_without_history_keeps_its_sales_until_an_operator_chooses() {
     let Some(mut shop) = OldShop::start(Plan::new(1, 4).by_item()).await else { return };
-    shop.sell(1).await;
+    shop.clerk(1).sell("o0", "mug cap").await;
     shop.pass_days(400).await;
     wait_for("the sales are past their retention", SOON, async || {
         let plan = report(&shop, "cluster limits --history off --dry-run", 0);
@@ -98,7 +102,8 @@ async fn cluster_without_history_keeps_its_sales_until_an_operator_chooses() {
     })
     .await;
     says(shop.clerk(1).place("o0", "mug cap").await, "409 hold-confirmed");
-    assert!(shop.exits("status", 0).stdout.contains("keeps every sale in memory"));
+    let status = shop.exits("status", 0).stdout;
+    assert!(status.contains("keeps every sale") && !status.contains("as shipped"), "{status}");
     has(&report(&shop, "cluster limits", 0), json!({"keeps_every_sale": true}));
 
     is_refused(&shop.fleet, "cluster limits --history off", 2, &["forgotten: 3", "--yes"]);

@@ -192,7 +192,7 @@ impl HoldView {
 }
 
 impl HoldRecord<'_> {
-    pub(super) fn has_requested_lines(&self) -> bool {
+    pub(crate) fn has_requested_lines(&self) -> bool {
         let added = self.parts.get::<Expansion>().map_or(0, |added| added.lines.len());
         self.parts.get::<CartPart>().is_some_and(|cart| cart.terms.sites.len() > added)
     }

@@ -17,14 +17,16 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{BundleFacts, PartSite};
 use super::{LinePart, LineRef, LineSet, line_key};
+use crate::holds::hold::replace::Successor;
+use crate::holds::hold::transitions::HoldRef;
 pub(crate) use crate::holds::record::cart_parts::ReturnTotals;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::order::distant::DistantLines;
 use crate::validate::{Checked, refuse};
 use crate::{
-    Answer, Command, HoldId, HoldState, HoldView, LineNote, LinesReturned, NoteLines, PartParcels,
-    Refusal, ReturnLine, ReturnOptions, ShardId,
+    Answer, Choice, Command, HoldId, HoldState, HoldView, Ledger, LineNote, LinesReturned,
+    NoteLines, PartParcels, Refusal, ReturnLine, ReturnOptions, Rule, ShardId,
 };
 
 /// The returns that a hold passes on.
@@ -107,6 +109,16 @@ impl HoldRecord<'_> {
         Some(ReturnDebt { owed, is_delivered: false, ..before })
     }
 
+    /// Returns whether a whole return would give back units of this line that never ship, such as
+    /// the cents of a gift card.
+    pub(crate) fn is_voucher(&self) -> bool {
+        self.sold > 0 && !self.ships() && !self.is_part() && !self.parts.has::<Successor>()
+    }
+
+    pub(crate) fn has_parcel_with_buyer(&self) -> bool {
+        self.ships() && self.with_buyer() > 0
+    }
+
     /// Refuses a return that only the line's bundle or cart can make.
     pub(crate) fn check_own_return(&self, options: ReturnOptions, is_orphan: bool) -> Checked<()> {
         let Some(LinePart { cart, .. }) = self.parts.get() else { return Ok(()) };
@@ -122,6 +134,27 @@ impl HoldRecord<'_> {
             && matches!(self.status, RecordStatus::Sold | RecordStatus::Returned)
             && self.unshipped() == 0
             && self.debt_after(ReturnTotals::default(), options).is_some()
+    }
+}
+
+impl Ledger {
+    /// Refuses the return of a whole cart that would give back a voucher while the buyer keeps
+    /// goods. It sees only the lines on this shard.
+    pub(crate) fn check_vouchers_of_cart(&self, cart: &HoldRef<'_>) -> Checked<()> {
+        let is_returned =
+            cart.record.parts.get().is_some_and(|it: ReturnDebt| it.owed.whole.is_some());
+        if is_returned || !self.follows(Rule::KeptGoodsKeepTheirVouchers) {
+            return Ok(());
+        }
+        let lines = self.view_of(cart).lines();
+        let lines = lines.iter().filter_map(|line| self.line_hold(line));
+        let records = Vec::from_iter(lines.map(|line| line.record).chain([cart.record]));
+        let is_kept =
+            |it: &HoldRecord<'_>| it.has_parcel_with_buyer() || it.parts.has::<Successor>();
+        if records.iter().any(HoldRecord::is_voucher) && records.iter().any(is_kept) {
+            return refuse(Refusal::Undecided(Choice::ReturnedLines));
+        }
+        Ok(())
     }
 }
 

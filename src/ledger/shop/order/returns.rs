@@ -67,14 +67,10 @@ impl ReadableLines<'_> {
     /// other units. That line may be the gift card that has paid for them.
     fn refills_voucher(&self, order: OrderRef<'_>, options: ReturnOptions) -> bool {
         let is_exchanged = |line: &LineRecord<'_>| line.record.parts.has::<Successor>();
-        let has_voucher = self.lines.iter().map(|line| &line.own).any(|line| {
-            let record = &line.record;
-            record.sold > 0 && !record.ships() && !record.is_part() && !is_exchanged(line)
-        });
+        let has_voucher = self.lines.iter().any(|line| line.own.record.is_voucher());
         // A line that is gone may have shipped.
-        let may_have_parcel =
-            self.holds().any(|it| it.record.ships() && it.record.with_buyer() > 0)
-                || (self.is_complete && order.lacks_line(&self.lines));
+        let may_have_parcel = self.holds().any(|it| it.record.has_parcel_with_buyer())
+            || (self.is_complete && order.lacks_line(&self.lines));
         let keeps_parcel = may_have_parcel && !options.after_shipment;
         has_voucher && (keeps_parcel || self.holds().any(is_exchanged))
     }

@@ -86,7 +86,8 @@ impl Ledger {
 
     /// Returns whether a bucket has units to ship, and does not keep their sales until they ship.
     fn may_forget_unshipped(&self, bucket: &Bucket) -> bool {
-        let keeps_sales = bucket.is_on_tracked_shelf() || bucket.hall.is_some();
+        let keeps_sales =
+            bucket.is_on_tracked_shelf() || bucket.hall.is_some() || self.keeps_every_sale();
         if !bucket.has_stock() || keeps_sales || self.reports_parcels(bucket) {
             return false;
         }

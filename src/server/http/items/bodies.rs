@@ -41,7 +41,8 @@ pub(crate) struct ItemRequest {
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     limit_per_buyer: Option<u64>,
     #[doc = "How long a sale counts against the limit, in ms from its placement. By default it \
-             counts until the item is closed. Without it the item keeps its value; 0 removes that."]
+             counts until the item is closed. Without it the item keeps its value; 0 or null \
+             removes that."]
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
     limit_period_ms: Option<u64>,
     /// The period in which holds can be placed.

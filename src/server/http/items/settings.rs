@@ -9,6 +9,8 @@ use super::{bundles, draw};
 use crate::http::request::fields::Fields;
 
 pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
+    // As for the limit itself, `null` ends the rule.
+    let no_period = fields.mentions("limit_period_ms").then_some(0);
     ItemSettings {
         draw: fields.object("draw", draw::read_rules),
         waiting: fields.object("waiting", read_waiting),
@@ -20,7 +22,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         local_regions: fields.boolean("local_regions"),
         shares_shelf: false,
         closed_in_pause: false,
-        limit_period_ms: fields.integer("limit_period_ms", 0, SOLD_RETENTION_MS_MAX),
+        limit_period_ms: fields.integer("limit_period_ms", 0, SOLD_RETENTION_MS_MAX).or(no_period),
     }
 }
 

@@ -49,7 +49,8 @@ pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
     retryable: false,
     retry_same_key: false,
     explanation: "A plain return or exchange takes only unshipped units. When a parcel has come \
-                  back, send the call with `\"after_shipment\": true`. Nothing was changed.",
+                  back, send the call with `\"after_shipment\": true`. If a shop reports no \
+                  parcels, its filed sales count as shipped. Nothing was changed.",
 };
 
 pub(crate) const ORDER_CHANGED: ProblemType = ProblemType {

@@ -21,9 +21,16 @@ impl Year {
         self.link.enforce(&self.request("PUT", "/admin/v1/limits".to_owned(), limits)).await;
     }
 
+    pub(super) async fn choose_to_forget(&mut self) {
+        let limits = json!({"history_ms": 0});
+        self.link.enforce(&self.request("PUT", "/admin/v1/limits".to_owned(), limits)).await;
+        self.keeps_every_sale = false;
+    }
+
     /// Returns the last hour at which the cluster must know a record of the present hour.
     pub(super) fn kept_until(&self, retention: u64) -> u64 {
-        self.hour + retention.max(self.history)
+        let lasting = if self.keeps_every_sale { 3_660 * DAY } else { self.history };
+        self.hour + retention.max(lasting)
     }
 
     /// Returns whether an old call is left out, so that its sale stays filed for a chore.

@@ -62,7 +62,7 @@ impl Year {
 
     fn true_figures(&self, good: Good) -> Value {
         let (stock, owed) = (&self.stock[&good], self.units_of(good, |sale| sale.owed));
-        let sold = self.units_of(good, Sale::units) + stock.sold_for_good;
+        let sold = self.units_of(good, Sale::units);
         let mut figures = json!({"available": self.free(good), "held": 0, "sold": sold});
         if good.is_tracked() {
             figures["on_hand"] = json!(stock.shelf);

@@ -59,7 +59,6 @@ pub(crate) enum Chore {
     ShipCart,
     Cancel,
     CancelCart,
-    CancelOrphans,
     TakeBack,
     Exchange,
     Deliver,
@@ -98,6 +97,8 @@ pub(crate) struct Year {
     has_version_8: bool,
     /// The hours for which the cluster keeps a filed sale.
     history: u64,
+    /// Whether the cluster has no history, and nobody has chosen to forget.
+    keeps_every_sale: bool,
     clock: Clock,
     hour: u64,
     link: Link,
@@ -147,6 +148,7 @@ impl Year {
             has_version_7: schema >= Some(7),
             has_version_8: schema >= Some(8),
             history: history_ms.unwrap_or(0) / 3_600_000,
+            keeps_every_sale: schema >= Some(12) && history_ms == Some(0),
             clock,
             hour: 0,
             dice: Dice(super::seed() ^ u64::from(shards) << 32),
@@ -161,6 +163,8 @@ impl Year {
         });
         if year.has_history() {
             year.shorten_retention().await;
+        } else if year.keeps_every_sale && shards == 1 {
+            year.choose_to_forget().await;
         }
         for good in goods {
             year.create(*good).await;
@@ -195,7 +199,6 @@ impl Year {
             Chore::ShipCart => self.ship_cart().await,
             Chore::Cancel => self.cancel().await,
             Chore::CancelCart => self.cancel_cart().await,
-            Chore::CancelOrphans => self.cancel_orphans().await,
             Chore::TakeBack => self.take_back().await,
             Chore::Exchange => self.exchange().await,
             Chore::Deliver => self.replenish().await,

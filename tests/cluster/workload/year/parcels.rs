@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::checkout::{Purchase, Sale, confirm};
 use super::goods::Good;
 use super::{DAY, OldCall, Year};
-use crate::harness::{hold_path, verb_path};
+use crate::harness::verb_path;
 
 /// Units that a buyer gives back.
 #[derive(Debug, Clone, Copy)]
@@ -176,28 +176,11 @@ impl Year {
     }
 
     pub(super) async fn cancel_cart(&mut self) -> Option<()> {
-        let cart = self.pick_cart(|_| true)?;
+        // With a voucher, the return may be refused.
+        let cart = self.pick_cart(|line| line.good != Good::Voucher)?;
         let id = self.sales[cart.start].hold.id.clone();
         self.change(cart.start, &id, "return", json!({"lines": true})).await;
         cart.for_each(|at| self.refund_rest(at));
-        Some(())
-    }
-
-    /// Cancels a gift set whose own record is forgotten, part by part.
-    pub(super) async fn cancel_orphans(&mut self) -> Option<()> {
-        let is_orphaned =
-            |it: &Sale| it.good == Good::GiftSet && it.owed > 0 && it.kept_until < self.hour;
-        let loose = self.purchases.iter().filter(|it| !self.is_kept_whole(it));
-        let at = loose.flat_map(|it| it.sales.clone()).find(|at| is_orphaned(&self.sales[*at]))?;
-        let Sale { good, hold, parts, owed, .. } = self.sales[at].clone();
-        (self.link.find(&hold_path(&hold.id)).await.status == 404).then_some(())?;
-        for id in &parts {
-            self.change(at, id, "return", json!({})).await;
-        }
-        self.refund_rest(at);
-        let own = self.stock_of(good);
-        own.shelf -= owed;
-        own.sold_for_good += owed;
         Some(())
     }
 

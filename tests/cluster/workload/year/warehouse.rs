@@ -18,8 +18,6 @@ pub(super) struct Stock {
     pub(super) allowance: i64,
     /// The units that were broken, stolen or sent to another warehouse.
     pub(super) lost: u64,
-    /// A bundle's own units that were cancelled after their record was forgotten.
-    pub(super) sold_for_good: u64,
     /// The shelf in the last restored backup, where the movements begin.
     pub(super) opening_shelf: u64,
 }
