@@ -334,6 +334,9 @@ released-nodes: released-build
 # the release's packages instead of today's nodes.
 # The release's tests take the changelog's step for a founding without --shop.
 FOUND_BY_ITEM = s/\[f"--shards={shards}" if shards else "--shop",/[f"--shards={shards or 4}", "--homes=" + ("item" if shards else "tenant"),/
+# The changelog has the steps for an exchange without `confirm`, and refusals no longer fill an order.
+RELEASED_CASES = not before_the_schema_is_raised and not full_of_refusals and not units_are_passed_on \
+	and not (test_case and exchange and not confirms)
 
 released-clients: released-build
 	ln -sfn "$(CURDIR)/.ci/node_modules" target/released/source/.ci/node_modules
@@ -344,7 +347,7 @@ released-clients: released-build
 	sed -i 's/"--shards=4"/"--homes=item"/' target/released/source/clients/tests/test_verdicts.py
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		$(PYTHON_BIN)/pytest --quiet --ignore-glob='*/test_install_*' \
-		-k 'not before_the_schema_is_raised' \
+		-k '$(RELEASED_CASES)' \
 		target/released/source/clients/tests
 	BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		CLIENTS_SOURCE="$(abspath target/released/source)" \

@@ -101,20 +101,18 @@ def test_pause_or_outage_refuses_no_change_and_no_parcel(shop_node, language):
     assert verdicts(run(shop, language, change, empty)) == ["done", "validation"]
 
 
-def test_order_that_is_full_of_refusals_keeps_them_and_still_ships_and_comes_back(shop_node):
+def test_refused_changes_stay_refused_and_leave_their_order_its_room(shop_node):
     client = two_items(shop_node, 1, 0)[0].client
     order = buy(client, X).hold
 
     def reasons():
         return {client.change(order.id, key=f"c{n}", lines=[Y]).reason for n in range(41)}
 
-    assert reasons() == {"sold-out", "validation"}
+    assert reasons() == {"sold-out"}
     client.adjust("y", 5, key="in", reason="delivery")
-    assert isinstance(client.ship(order), Done)
-    # A stored refusal names the present obstacle, which is the full order.
-    assert reasons() == {"validation"}
-    assert len(client.get_hold(order.id).lines) == 1
-    assert isinstance(client.return_units(order.id, key="back", after_shipment=True), Done)
+    assert reasons() == {"key-voided"}
+    assert isinstance(client.change(order.id, key="new", lines=[Y]), Done)
+    assert len(client.get_hold(order.id).lines) == 2
 
 
 @each_implementation

@@ -130,7 +130,7 @@ def test_case(nodes, language, case):
         returns = {"hold": hold, "quantity": 1}
         options[gives_back] = returns if gives_back == "returns" else hold
         if gives_back == "returns":
-            options["confirm"] = False
+            options["confirm"] = case.get("confirm", False)
     if case.get("order"):
         call |= {"call": "place_order", "target": [{"item": shop.item}]}
     if verb == "ship":

@@ -113,12 +113,13 @@ def test_simultaneous_shipments_share_batches_and_get_their_own_answers(nodes, l
 def test_sold_units_are_passed_on_and_seats_exchanged(nodes, language):
     shop = Shop(nodes, 3)
     returns = {"hold": sell(shop, "ann", 3).id, "quantity": 2}
-    [passed] = run(shop, language, call("place", "x", "bob", returns=returns))
+    [passed] = run(shop, language, call("place", "x", "bob", returns=returns, confirm=False))
     assert (passed["hold"]["replaces"], shop.figures()) == (returns["hold"], {"held": 2, "sold": 1})
     hall = Shop(nodes, 0)
     hall.client.request("PUT", f"{hall.path}/sections/a", {"rows": ROWS}, key="plan")
     returns = {"hold": sell(hall, "ann", units=["a.1.1", "a.1.2"]).id, "units": ["a.1.2"]}
-    [moved] = run(hall, language, call("place", "x", "bob", units=["a.1.9"], returns=returns))
+    move = call("place", "x", "bob", units=["a.1.9"], returns=returns, confirm=False)
+    [moved] = run(hall, language, move)
     assert (moved["hold"]["units"], hall.figures()) == (["a.1.9"], {"held": 1, "sold": 1})
 
 
