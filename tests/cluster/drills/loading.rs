@@ -178,7 +178,7 @@ impl Showroom<'_> {
         let later = json!({"sale": {"opens_at": "2200-01-01T00:00:00Z"}});
         let mut undrawn = later.clone();
         undrawn["draw"] = json!({"source": "dice"});
-        let opening = json!({"draw": undrawn["draw"]});
+        let opening = json!({"draw": undrawn["draw"], "sale": null});
         for (item, rules, change, slug) in [
             ("undrawn", undrawn, Some(("PUT /v1/items/undrawn", opening)), "not-admitted"),
             ("later", later, None, "sale-not-open"),

@@ -95,12 +95,13 @@ async fn verdicts_last_as_long_as_sales(fleet: &mut Fleet, clock: &Clock) {
     assert_eq!(fleet.place(1, "mug", "no", &json!({"quantity": 1})).await.slug(), "key-voided");
     assert_eq!([read(fleet, &hold).await, read(fleet, &plain).await], [200; 2]);
     // Each shard retains its records with its own first entries after the start.
-    wait_for("three records are retained", SOON, async || {
+    wait_for("four records are retained", SOON, async || {
         let count = fleet.read(1, "/admin/v1/cluster").await.body["retained_records"].clone();
-        if count == 3 { Ok(()) } else { Err(count.to_string()) }
+        if count == 4 { Ok(()) } else { Err(count.to_string()) }
     })
     .await;
 
+    call("", "PUT /admin/v1/limits").json(json!({"history_ms": 0})).gets(200, fleet, 1).await;
     clock.restart_at(fleet, 100 * DAY_S).await;
     wait_for("the others are forgotten", SOON, async || {
         let found = [read(fleet, &hold).await, read(fleet, &plain).await];

@@ -142,6 +142,7 @@ impl Ware {
 
     /// Returns the `PUT` of the item's present rules with this sale window.
     pub(super) fn definition(&self, sale: &Value) -> Ask {
+        let sale = json!({"opens_at": sale["opens_at"], "closes_at": sale["closes_at"]});
         let mut body = json!({"limit_per_buyer": self.limit, "buyer_required": true, "sale": sale});
         if self.shape == Shape::Waiting {
             body["waiting"] = json!({"max": 8});

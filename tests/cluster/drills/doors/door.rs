@@ -226,7 +226,9 @@ pub(super) fn encoded(name: &str) -> String {
 /// Returns the fields of a wish's placement.
 fn fields_of(wish: &Value) -> Value {
     let others = ["item", "key", "token", "tenant", "hold", "confirm", "paid"];
-    merged(wish.clone(), &others.into_iter().map(|name| (name, Value::Null)).collect::<Value>())
+    let fields = merged(wish.clone(), &Value::from_iter(others.map(|name| (name, Value::Null))));
+    // An exchange is only held.
+    merged(fields, &json!({"confirm": wish["returns"].is_object().then_some(false)}))
 }
 
 /// Returns the body of an order whose only line is the wish.

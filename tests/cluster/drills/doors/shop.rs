@@ -283,7 +283,12 @@ impl Shop {
         let call = match step {
             Step::Define(changes) => {
                 let usual = json!({"total": 200, "limit_per_buyer": 1_000, "waiting": {}});
-                on_item("PUT", "").json(merged(usual, changes))
+                let mut definition = merged(usual, changes);
+                // An absent rule becomes null, which ends it.
+                for rule in ["limit_per_buyer", "buyer_required", "waiting", "sale", "hold"] {
+                    definition[rule] = definition[rule].take();
+                }
+                on_item("PUT", "").json(definition)
             }
             Step::Send(method, below, body) => on_item(method, below).json(body.clone()),
             Step::Take(changes) => self.placement(item, changes),

@@ -67,10 +67,7 @@ impl SuccessorRule {
             assert_eq!(shop.send(false, &confirm).await.status, 200);
             own = match way == Way::Order {
                 true => json!({"hold": id, "returns": [{"item": self.name, "quantity": 2}]}),
-                false => {
-                    let returns = json!({"hold": id, "quantity": 2});
-                    json!({"buyer": first["buyer"], "returns": returns, "confirm": false})
-                }
+                false => json!({"buyer": first["buyer"], "returns": {"hold": id, "quantity": 2}}),
             };
         }
         merged(shop.wish(self.name, &own), &self.after)

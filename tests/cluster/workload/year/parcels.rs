@@ -207,11 +207,11 @@ impl Year {
         returns["hold"] = json!(hold.id);
         // A ticket stays in its buyer's bucket.
         let buyer = (good == Good::Ticket || self.dice.chance(50)).then_some(hold.buyer);
-        let confirms = self.dice.chance(70).then_some(true);
+        let confirms = self.dice.chance(70);
         let seats = good.is_named().then(|| self.pick_free_seats(good, units));
         let body = json!({"buyer": buyer, "units": seats, "returns": returns, "confirm": confirms});
         let basket = self.place(vec![(good, units)], body).await;
-        if confirms.is_none() || !self.has_version_7 {
+        if !confirms || !self.has_version_7 {
             self.demand(&confirm(&basket.placement, &basket.hold.id)).await;
         }
         self.record(basket, payment);
