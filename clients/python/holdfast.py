@@ -2586,6 +2586,8 @@ class _BaseClient(ABC):
         # With `reacquire`, a copy that is still in transit can sell an expired hold.
         reacquires = call.body and call.body.get("reacquire")
         final = last.is_final() or (last.slug == "hold-expired" and not reacquires)
+        # A copy leaves the same choice open.
+        final = final or last.slug == "choice-required"
         return Unknown(call.key or "", last.detail) if doubt and not final else last.refusal()
 
     async def _review_returned(

@@ -2833,7 +2833,9 @@ export class Client {
       return { outcome: "done", hold: last.body as unknown as Hold, replayed: last.replayed };
     }
     // With `reacquire`, a copy that is still in transit can sell an expired hold.
-    const final = isFinal(last) || (last.slug === "hold-expired" && !body.reacquire);
+    const hasExpired = last.slug === "hold-expired" && !body.reacquire;
+    // A copy leaves the same choice open.
+    const final = isFinal(last) || hasExpired || last.slug === "choice-required";
     const isInDoubt = doubt || last.kind === "unanswered";
     if (isInDoubt && !final) return { outcome: "unknown", key, detail: last.detail };
     return refusal(last);

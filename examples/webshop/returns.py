@@ -34,7 +34,11 @@ def cancel(shop: Shop, key: str, purchase: str) -> changes.Result | None:
 def take_back(
     shop: Shop, key: str, purchase: str, after_shipment: bool = False
 ) -> Done | Refused | Unknown:
-    """Stores and makes the return of a whole order. `after_shipment` includes its parcels."""
+    """Stores and makes the return of a whole order. `after_shipment` includes its parcels.
+
+    It is refused if a ticket would come back while the buyer keeps other units. `cancel` or a
+    change then names the lines.
+    """
     purchases.order_id(shop, purchase)  # Raises unless there is an order to return.
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "after_shipment": after_shipment}):

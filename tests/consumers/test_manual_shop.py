@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
-from holdfast import Client, Done, Held
+from holdfast import Client, Done, Held, Refused
 from servers import dev_node, wait_until
 from shop_rig import Rig, failures_in
 from webshop import changes, jobs, packing, prices, purchases, returns, selling
@@ -69,6 +69,14 @@ class Order:
     def worth_cents(self):
         kept = sum(line.cents * (line.sent + line.unsent) for line in self.lines)
         return kept + self.passed_on_cents
+
+
+def keeps_its_tickets(order, result):
+    """Returns whether a whole return was refused, because the buyer would keep other units."""
+    if not isinstance(result, Refused) or result.reason != "choice-required":
+        return False
+    assert any(it.unsent and it.item in NEVER_SHIP for it in order.lines)
+    return True
 
 
 class History:
@@ -251,8 +259,12 @@ class History:
         key = next(self.keys)
         self.rig.submit(returns.take_back, key, order.key, after_shipment)
         repeat = self.client.return_units(order.id, key=key, after_shipment=after_shipment)
+        if keeps_its_tickets(order, repeat):
+            assert key not in returns.open_keys(self.rig.shop)
+            return False
         assert isinstance(repeat, Done) and repeat.replayed, repeat
         self.maybe_settle()
+        return True
 
     def return_the_rest(self):
         order, _ = self.pick(lambda it: it.unsent and it.item not in NEVER_SHIP)
@@ -260,10 +272,13 @@ class History:
         if any(it.item == "vip" for it in order.lines):
             return
         if self.dice.random() < 0.5:
-            assert isinstance(self.client.return_units(order.id, key=next(self.keys)), Done)
+            result = self.client.return_units(order.id, key=next(self.keys))
+            if keeps_its_tickets(order, result):
+                return
+            assert isinstance(result, Done)
             self.review(order)
-        else:
-            self.return_order(order, after_shipment=False)
+        elif not self.return_order(order, after_shipment=False):
+            return
         for line in order.lines:
             line.unsent = 0
 
@@ -277,7 +292,8 @@ class History:
 
     def send_all_back(self):
         order, _ = self.pick(lambda it: it.sent)
-        self.return_order(order, after_shipment=True)
+        if not self.return_order(order, after_shipment=True):
+            return
         for line in order.lines:
             self.shelf.update(contents(line.item, line.sent))
         order.lines.clear()

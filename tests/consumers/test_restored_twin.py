@@ -249,7 +249,7 @@ class Twin:
 
     def change_kit(self):
         parts = [{"item": self.dice.choice(["mug", "cap"]), "quantity": self.dice.randint(1, 2)}]
-        define = partial(self.staff.put_item, "kit", {"includes": parts})
+        define = partial(self.staff.put_item, "kit", {"includes": parts, "sold_keep_parts": True})
         define()
         self.journal += [self.record, define]
 

@@ -137,9 +137,10 @@ impl<'a> ChangeCall<'a> {
     }
 
     /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
-    /// still be sold, but only with `reacquire`.
+    /// still be sold, but only with `reacquire`. Each attempt leaves the same choice open.
     fn is_settled_by(&self, problem: &Problem) -> bool {
-        problem.settles() || (problem.slug == "hold-expired" && self.body["reacquire"] != true)
+        let has_expired = problem.slug == "hold-expired" && self.body["reacquire"] != true;
+        problem.settles() || has_expired || problem.slug == "choice-required"
     }
 }
 

@@ -149,7 +149,7 @@ pub(super) fn modes() -> Vec<Guard> {
         sale("after the sale", json!({"closes_at": "2000-01-01T00:00:00Z"})),
         Guard::new("buyer required", invalid("buyer"))
             .setup(vec![Define(json!({"limit_per_buyer": null, "waiting": null})), Take(json!({}))])
-            .rule(Define(json!({"buyer_required": true, "limit_per_buyer": null, "waiting": null})))
+            .rule(Define(json!({"buyer_required": true})))
             .forbids(json!({"buyer": null}))
             .except(&[Way::LateOrder], Absent, "orders.md: every order has a buyer")
             .except(CHANGES, Absent, SOLD_AT_ONCE),

@@ -88,7 +88,11 @@ impl SuccessorRule {
         shop.apply(self.name, &self.steps).await;
         for (door, wish) in wishes {
             for (quantity, expected) in [(3, &self.growing), (2, &self.keeping)] {
-                let wish = merged(wish.clone(), &json!({"quantity": quantity}));
+                let mut wish = merged(wish.clone(), &json!({"quantity": quantity}));
+                if CHANGES.contains(&door.way) {
+                    // A refused change ends its key.
+                    wish["key"] = json!(format!("k{}", shop.next_serial()));
+                }
                 let verdict = shop.pass(door, std::slice::from_ref(&wish)).await.remove(0);
                 shop.require(agrees(&verdict, expected), || format!("{door:?} {wish}: {verdict}"));
             }

@@ -114,7 +114,16 @@ impl Year {
 
     /// Holds free units of up to `items_max` items that share no stock.
     pub(super) async fn fill_basket(&mut self, items_max: usize) -> Option<Basket> {
-        let goods = self.pick_goods(items_max, &[]);
+        self.fill_basket_beside(items_max, &[]).await
+    }
+
+    /// Places a hold or a cart that shares no stock with `others`.
+    pub(super) async fn fill_basket_beside(
+        &mut self,
+        items_max: usize,
+        others: &[(Good, u64)],
+    ) -> Option<Basket> {
+        let goods = self.pick_goods(items_max, others);
         let lines: Vec<_> = goods.get(1..)?.iter().map(line).collect();
         Some(self.place(goods, json!({"lines": (!lines.is_empty()).then_some(lines)})).await)
     }

@@ -27,7 +27,7 @@ impl Year {
     }
 
     /// Places an order, alone or in a batch, and checks that it has exactly `goods`.
-    async fn place_order(&mut self, goods: Vec<(Good, u64)>, body: Value) -> Basket {
+    pub(super) async fn place_order(&mut self, goods: Vec<(Good, u64)>, body: Value) -> Basket {
         let placement = self.order(&goods, body);
         let batch = self.dice.chance(30).then(|| placement.in_batch(&[("op", "order")]));
         let hold = SeenHold::of(&self.demand(batch.as_ref().unwrap_or(&placement)).await.body);

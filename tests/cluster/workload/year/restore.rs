@@ -39,9 +39,9 @@ impl Year {
         // The backup has two sales of the list, a held cart, two unpaid orders and a waiting buyer.
         self.work(&[Chore::Sell, Chore::SellOrder]).await;
         let expired = self.expired_order().await.expect("the shop has stock");
-        let held = self.fill_basket(3).await.expect("the shop has stock");
-        let taken = [&held.goods[..], &[(Good::Lamp, 0)]].concat();
-        let mut order = self.fill_order(&taken).await.expect("the shop has stock");
+        let ordered = self.pick_goods(2, &[(Good::Lamp, 0), (Good::Voucher, 0)]);
+        let held = self.fill_basket_beside(3, &ordered).await.expect("the shop has stock");
+        let mut order = self.place_order(ordered, json!({})).await;
         let has_lamps = held.goods.iter().any(|it| it.0 == Good::Lamp);
         let waiting = if has_lamps { None } else { self.join_list().await };
         self.run(&format!("backup --to backup-{}", self.hour + BACKUP_AGE));
