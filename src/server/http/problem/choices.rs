@@ -36,8 +36,9 @@ pub(super) fn problem(choice: Choice) -> ProblemBody {
             "returned-lines",
             None,
             "The buyer keeps shipped or exchanged units, and the return would give back every \
-             line that never ships, such as a gift card that has paid for them. Name the units that \
-             come back instead: in a change of the order, or in a return of each line of a cart."
+             line that never ships, such as a gift card that has paid for them. Name the units \
+             that come back instead: in a change of the order, or in a return of each line of a \
+             cart."
                 .to_owned(),
         ),
         Choice::DroppedRule(rule) => (

@@ -79,7 +79,7 @@ impl Twins {
             )
         });
         self.agree("limits", |it| (it.capacity(), it.sales_older_than(0, it.now())));
-        self.agree("sales beyond the retention", Ledger::sales_beyond_retention);
+        self.agree("kept sales", |it| (it.sales_beyond_retention(), it.now()));
         self.agree("effects of a shorter retention", |it| {
             let items = it.limits_shortened_by(0).chain(it.unshipped_older_than(0, it.now()));
             Vec::from_iter(items.cloned())
