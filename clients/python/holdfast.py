@@ -204,6 +204,7 @@ _FLAG_DEFAULTS = {
     "after_shipment": False,
     "only_free": False,
     "protect": False,
+    "have_left": False,
 }
 _LINE_MEMBER = re.compile(
     "item|quantity|units|category|section|row|adjacent|region|reference|buyer"
@@ -481,7 +482,10 @@ class ItemDefinition(TypedDict, total=False):
     sold_retention_ms: int
     # How long a sale counts against `limit_per_buyer`; by default until the item is closed.
     limit_period_ms: int
+    # Gives a buyer `limit_per_buyer` in each region.
+    limit_per_region: bool
     ships: bool
+    # True by default for a shop's regions. False gives them leaders on other shards.
     local_regions: bool
 
 
@@ -519,6 +523,7 @@ class Item:
     # True if all regions are kept on the item's home shard.
     local_regions: bool = False
     limit_period_ms: int | None = None
+    limit_per_region: bool = False
 
 
 class Row(TypedDict, total=False):
@@ -2124,17 +2129,23 @@ class _BaseClient(ABC):
         return _verdict(last, key)
 
     async def ship(
-        self, hold_id: str | Hold, *, shipped: int | None = None, lines: bool = False
+        self,
+        hold_id: str | Hold,
+        *,
+        shipped: int | None = None,
+        lines: bool = False,
+        have_left: bool = False,
     ) -> Done | Refused | Unknown:
         """Reports that sold units have left the shelf. The call is safe to repeat.
 
         Pass an order as you read it for packing, also in a repeat. No later line then ships, and
         the call is refused with `order-changed` if units were cancelled meanwhile.
 
-        An id ships the units that are sold now, or up to the running total `shipped`.
-        With `lines`, a cart's lines or a bundle's parts ship too.
+        An id ships a sale that is unchanged since its payment, or up to the running total
+        `shipped`. With `lines`, a cart's lines or a bundle's parts ship too. Units that the shelf
+        lacks are refused with `choice-required`, unless they `have_left`.
         """
-        body = _members(shipped=shipped) | _flags(lines=lines)
+        body = _members(shipped=shipped) | _flags(lines=lines, have_left=have_left)
         deadline = time.monotonic() + self._timeout
         if isinstance(hold_id, Hold):
             if hold_id.unit_count is None:
@@ -2145,7 +2156,7 @@ class _BaseClient(ABC):
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
         last, doubt = await self._retry(call, attempt, deadline)
-        if "unit_count" in body:
+        if "unit_count" in body and last.slug != "choice-required":
             return _verdict(last, "")
         return await self._changed(call, last, doubt, deadline)
 
@@ -2373,12 +2384,15 @@ class _BaseClient(ABC):
         """Stops new holds for good, and keeps the sales. Raises `HoldfastError`."""
         return _typed(Item, await self.request("POST", f"{_item_path(item)}/close"))
 
-    async def delete_item(self, item: str, *, if_match: int | str | None = None) -> None:
+    async def delete_item(
+        self, item: str, *, if_match: int | str | None = None, erase_sales: bool = False
+    ) -> None:
         """Erases an item that has no open holds, with its sales. Raises `HoldfastError`.
 
-        Logs a warning if paid sales were erased.
+        Sales that have not shipped need `erase_sales`. Logs a warning if paid sales were erased.
         """
-        answer = await self.request("DELETE", _item_path(item), if_match=if_match)
+        query = "?erase_sales=true" if _flag("erase_sales", erase_sales) else ""
+        answer = await self.request("DELETE", _item_path(item) + query, if_match=if_match)
         if sales := answer.get("sales"):
             count = f"more than {len(sales)}" if answer.get("more_sales") else len(sales)
             ids = ", ".join(it["id"] for it in sales[:_LOGGED_SALES_MAX])

@@ -258,7 +258,9 @@ export interface ItemDefinition {
   limit_period_ms?: number;
   /** `false` keeps new sales off the lists of things to ship. It is kept when absent. */
   ships?: boolean;
-  /** Keeps all regions on the item's home shard. It is kept when absent. */
+  /** Gives a buyer `limit_per_buyer` in each region. It is kept when absent. */
+  limit_per_region?: boolean;
+  /** `false` gives a shop's regions leaders on other shards. It is kept when absent. */
   local_regions?: boolean;
 }
 
@@ -2317,15 +2319,16 @@ export class Client {
    * Pass an order as you read it for packing, also in a repeat. No later line then ships, and the
    * call is refused with `order-changed` if units were cancelled meanwhile.
    *
-   * An id ships the units that are sold now, or up to the running total `shipped`.
-   * With `lines`, a cart's lines or a bundle's parts ship too.
+   * An id ships a sale that is unchanged since its payment, or up to the running total `shipped`.
+   * With `lines`, a cart's lines or a bundle's parts ship too. Units that the shelf lacks are
+   * refused with `choice-required`, unless they `have_left`.
    */
   async ship(
     hold: string | Hold,
-    options: { shipped?: number; lines?: boolean } = {},
+    options: { shipped?: number; lines?: boolean; have_left?: boolean } = {},
   ): Promise<Changed> {
-    const given = rejectUnknown("options", options, ["shipped", "lines"]);
-    const body = changedFlags(given, { lines: false });
+    const given = rejectUnknown("options", options, ["shipped", "lines", "have_left"]);
+    const body = changedFlags(given, { lines: false, have_left: false });
     if (given.shipped !== undefined) body.shipped = checkInteger("shipped", given.shipped);
     const order = asObject(hold);
     const holdId = checkId("holdId", order?.id ?? hold);
@@ -2338,7 +2341,7 @@ export class Client {
     const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
     const attempts = await this.#batchedCall(operation, call, deadline);
-    if (order) return verdict(attempts.last, "");
+    if (order && attempts.last.slug !== "choice-required") return verdict(attempts.last, "");
     return this.#changed(call, "ship", attempts, deadline);
   }
 
@@ -2566,9 +2569,15 @@ export class Client {
     return this.#configure("POST", itemPath(item, "/close"));
   }
 
-  /** Deletes an item that has no open holds, and erases its sales. */
-  async deleteItem(item: string, options?: Conditional): Promise<void> {
-    await this.#configure("DELETE", itemPath(item), undefined, options);
+  /** Deletes an item that has no open holds, with its sales. Unshipped ones need `erase_sales`. */
+  async deleteItem(
+    item: string,
+    options: Conditional & { erase_sales?: boolean } = {},
+  ): Promise<void> {
+    const given = rejectUnknown("options", options, ["ifMatch", "erase_sales"]);
+    const query = changedFlags(given, { erase_sales: false }).erase_sales ? "?erase_sales=true" : "";
+    const conditional = "ifMatch" in given ? { ifMatch: given.ifMatch } : {};
+    await this.#configure("DELETE", itemPath(item) + query, undefined, conditional);
   }
 
   /** Adds a section to an item whose total was 0. To change one, pass its revision as `ifMatch`. */

@@ -207,9 +207,12 @@ impl PageArgs {
             entries.append(&mut decode(&page[member])?);
             cursor = next_cursor(&page).map(str::to_owned);
             if entries.len() >= self.limit as usize || cursor.is_none() {
-                let omits = &page["omits_old_sales"];
-                let joined =
-                    json!({member: entries, "next_cursor": cursor, "omits_old_sales": omits});
+                let joined = json!({
+                    member: entries,
+                    "next_cursor": cursor,
+                    "omits_old_sales": page["omits_old_sales"],
+                    "single_holds": page["single_holds"],
+                });
                 return Ok(without_nulls(joined));
             }
         }

@@ -216,6 +216,18 @@ pub enum Choice {
     DroppedRule(ItemRule),
     /// Whether held and sold bundles keep parts that their item no longer includes.
     SoldBundles,
+    /// The units that were packed of an order that has changed since its payment.
+    Counts,
+    /// The same for any other hold.
+    ShippedUnits,
+    /// Whether units have left although the shelf does not have them.
+    HaveLeft,
+    /// The buyer's region, on an item without a default one.
+    Region,
+    /// Whether a buyer may have the limit in each region.
+    LimitPerRegion,
+    /// Whether a deletion erases sales that have not shipped.
+    EraseSales,
 }
 
 /// A line that has found too little stock in its bucket.

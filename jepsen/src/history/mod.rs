@@ -302,6 +302,7 @@ value! {
     /// The `returns` of a change.
     taken_back: Vec<Value>;
     line_count: usize;
+    unit_count: u64;
     /// Whether the response is one result of a batch.
     is_batched: bool;
     cursor: String;

@@ -105,6 +105,7 @@ fn route(action: Action, input: &Value) -> Request {
             let body = present([
                 ("shipped", json!(input.shipped)),
                 ("line_count", json!(input.line_count)),
+                ("unit_count", json!(input.unit_count)),
             ]);
             post(format!("/v1/holds/{}/ship", hold()), None, Json::Object(body))
         }
@@ -204,10 +205,13 @@ fn definition(input: &Value) -> Json {
     if let Some(regions) = &input.regions {
         members.insert("regions".to_owned(), regions.clone());
     }
+    let has_regions = input.regions.is_some();
     members.extend(present([
         ("includes", json!(input.includes)),
         ("ships", json!(input.ships)),
-        ("local_regions", json!(input.local_regions)),
+        // The checkers take regions for spread ones, each with a limit of its own.
+        ("local_regions", json!(input.local_regions.or(has_regions.then_some(false)))),
+        ("limit_per_region", json!((has_regions && input.limit.is_some()).then_some(true))),
     ]));
     body
 }

@@ -194,9 +194,7 @@ async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Trial
     let mut body = json!({"total": total});
     if bench.regions > 1 {
         body["regions"] = regions(total, bench.regions, bench.buckets);
-        if bench.local_regions {
-            body["local_regions"] = true.into();
-        }
+        body["local_regions"] = bench.local_regions.into();
     } else if bench.buckets > 1 {
         body["buckets"] = json!(bench.buckets);
     }

@@ -125,13 +125,17 @@ pub(super) enum HoldVerb {
     Ship {
         /// The id of a hold, a cart or a line.
         id: String,
-        /// The hold's running total of shipped units. Default: all its sold units.
+        /// The hold's running total of shipped units. Default: all its units, unless some were
+        /// cancelled or the shelf lacks them.
         #[arg(long, value_name = "UNITS", value_parser = total_units,
             allow_negative_numbers = true)]
         shipped: Option<u64>,
         /// Ship a cart's lines or a bundle's parts too. With --shipped, only the parts follow.
         #[arg(long)]
         lines: bool,
+        /// The units have left, although the shelf's figure lacks them. --shipped says so too.
+        #[arg(long)]
+        have_left: bool,
     },
     /// Return sold units to stock: unshipped ones, or those of a parcel that came back.
     #[command(after_help = "Examples:
@@ -221,8 +225,8 @@ impl HoldVerb {
             HoldVerb::Release { reason, hold } => {
                 hold.change(&client, console, Step::Release { reason }).await?;
             }
-            HoldVerb::Ship { id, shipped, lines } => {
-                ship(&client, console, &id, shipped, lines).await?;
+            HoldVerb::Ship { id, shipped, lines, have_left } => {
+                ship(&client, console, &id, shipped, lines, have_left).await?;
             }
             HoldVerb::Return { quantity, units, no_restock, lines, after_shipment, hold } => {
                 let mut order = ReturnOrder::all();
@@ -348,8 +352,10 @@ async fn ship(
     id: &str,
     shipped: Option<u64>,
     lines: bool,
+    have_left: bool,
 ) -> Result<(), CliError> {
-    let shipping = send_change(client, id, ChangeCall::of_shipment(shipped, lines));
+    let call = ChangeCall::of_shipment(shipped, lines).have_left(have_left);
+    let shipping = send_change(client, id, call);
     let hold = show_change(console, repeatable(shipping).await?)?;
     if hold.order {
         note_unshipped(console, &hold);
@@ -374,7 +380,7 @@ pub(super) async fn send_change(
 }
 
 /// Prints a changed hold as the node sent it, or returns the failure.
-fn show_change(
+pub(super) fn show_change(
     console: Console,
     changed: Result<RawHold, CallError>,
 ) -> Result<Reservation, CliError> {

@@ -72,7 +72,7 @@ pub(super) fn spread_note(item: &str, is_on_one_shard: bool) -> String {
     } else {
         "a spread item cannot be counted or have a waiting list. An order with it has at most 32 \
          lines, and cannot be edited or confirmed late, and no change or exchange can add it, \
-         unless it is created with --local-regions."
+         unless its regions are local."
     };
     format!(
         "{limits} After the sale, `holdfast item collapse {}` ends these limits",

@@ -134,12 +134,8 @@ async fn create(
         console.message(&format!("note: {}", spread_note(item, is_on_one_shard(&made))));
     }
     let created = Box::pin(mode::on_every_shard(client, made, put)).await?;
-    // The item is stored, so a failure of this read must not fail the command.
-    if has_floors(&requested)
-        && let Ok(body) = layout::read(client, item).await
-    {
-        let filled = Box::pin(floors::await_filled(client, body)).await?;
-        floors::warn_of_unfilled(&decode(&filled)?, console);
+    if has_floors(&requested) {
+        Box::pin(floors::await_filled(client, item)).await?;
     }
     Ok(created)
 }
@@ -215,9 +211,14 @@ fn difference(
         all.lines.push(format!("{flag}: it {does}ships"));
         set.push_str(&format!(" {flag}"));
     }
-    if let Some(wanted) = wanted.local_regions.filter(|wanted| *wanted != has.local_regions) {
-        all.add("--local-regions", &wanted.to_string(), Some(&json!(has.local_regions)));
-        set.push_str(&format!(" --local-regions={wanted}"));
+    for (flag, wanted, has) in [
+        ("--local-regions", wanted.local_regions, has.local_regions),
+        ("--limit-per-region", wanted.limit_per_region, has.limit_per_region),
+    ] {
+        if let Some(wanted) = wanted.filter(|wanted| *wanted != has) {
+            all.add(flag, &wanted.to_string(), Some(&json!(has)));
+            set.push_str(&format!(" {flag}={wanted}"));
+        }
     }
     set.extend(requested.get("includes").and_then(|_| compare_parts(&wanted, &has, &mut all)));
     let period =

@@ -30,7 +30,7 @@ const SALE_PAGES_MAX: usize = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ending {
     Close,
-    Delete { if_match: Option<u64> },
+    Delete { if_match: Option<u64>, erase_sales: bool },
 }
 
 /// Everything that depends on an item, and the member `affects` of the output with `--json`.
@@ -111,15 +111,15 @@ impl Ending {
     }
 
     async fn send(self, client: &Client, item: &str) -> Result<Value, CliError> {
-        let path = item_path(item, "");
-        match self {
-            Ending::Close => mode::set(client, item, "/close").await,
-            Ending::Delete { if_match: None } => send(client, Method::DELETE, &path, None).await,
-            Ending::Delete { if_match: Some(revision) } => {
-                let deleting = client.delete_if_match(&path, revision, client.deadline());
-                Ok(repeatable(deleting).await??.body)
-            }
-        }
+        let Ending::Delete { if_match, erase_sales } = self else {
+            return mode::set(client, item, "/close").await;
+        };
+        let path = item_path(item, if erase_sales { "?erase_sales=true" } else { "" });
+        let Some(revision) = if_match else {
+            return send(client, Method::DELETE, &path, None).await;
+        };
+        let deleting = client.delete_if_match(&path, revision, client.deadline());
+        Ok(repeatable(deleting).await??.body)
     }
 }
 

@@ -238,7 +238,6 @@ async fn change(
         console.object(&body);
         return Ok(());
     }
-    let body = floors::await_filled(client, body).await?;
     let layout = decode(&body)?;
     floors::warn_of_unfilled(&layout, console);
     LayoutChart { layout, body, is_collapsed }.print(console);
@@ -248,8 +247,8 @@ async fn change(
 /// Prints the regions of a layout, each with the part of its floor that is not filled.
 fn print_regions(mut body: Value, console: Console) -> Result<(), CliError> {
     let layout: ItemLayout = decode(&body)?;
-    for (name, region) in layout.regions.iter().filter(|(_, it)| floors::unfilled(it) > 0) {
-        body["regions"][name]["unfilled"] = floors::unfilled(region).into();
+    for (name, region) in layout.regions.iter().filter(|(_, it)| it.unfilled() > 0) {
+        body["regions"][name]["unfilled"] = region.unfilled().into();
     }
     console.data(&body["regions"], || regions_table(&layout.regions));
     floors::warn_of_unfilled(&layout, console);
@@ -262,14 +261,23 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Cl
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
     let indicator = spinner("applying the change to the item's shards");
     let until = client.deadline();
+    let mut is_everywhere = false;
     while now() < until {
         let ItemOperation { state, steps, .. } = fetch_as(client, &tail).await?;
         let done = steps.iter().filter(|step| step.done).count();
         indicator.set_message(format!("{done} of {} shards have the change", steps.len()));
+        is_everywhere = done == steps.len();
         if state == "done" {
             return read(client, item).await;
         }
         sleep(POLL_INTERVAL).await;
+    }
+    if is_everywhere {
+        return Err(CliError::Unavailable(
+            "the change is stored, but stock is still on its way to a floor, and other regions can \
+             buy it until it arrives. Run the same command again to wait for it"
+                .to_owned(),
+        ));
     }
     Err(mode::not_on_every_shard())
 }
@@ -320,7 +328,7 @@ fn buckets_table(buckets: &[BucketLevel], is_collapsed: bool) -> Table {
 }
 
 fn regions_table(regions: &BTreeMap<String, RegionStock>) -> Table {
-    let has_unfilled = regions.values().any(|one| floors::unfilled(one) > 0);
+    let has_unfilled = regions.values().any(|one| one.unfilled() > 0);
     let mut columns = vec!["region", "quota", "floor", "buckets", "closed", "sold", "held", "free"];
     columns.extend(has_unfilled.then_some("floor unfilled"));
     let mut table = table(&columns);
@@ -329,7 +337,7 @@ fn regions_table(regions: &BTreeMap<String, RegionStock>) -> Table {
         let [quota, floor, buckets, sold, held, free] =
             [one.quota, one.floor, one.buckets.into(), one.sold, one.held, one.available]
                 .map(|it| it.to_string());
-        let unfilled = has_unfilled.then(|| floors::unfilled(one).to_string());
+        let unfilled = has_unfilled.then(|| one.unfilled().to_string());
         let cells = [name.clone(), quota, floor, buckets, closed, sold, held, free];
         table.add_row(cells.into_iter().chain(unfilled));
     }

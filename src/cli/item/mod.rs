@@ -209,7 +209,7 @@ hall.json:
         #[arg(long, short)]
         yes: bool,
     },
-    /// Delete an item without open holds. Its sales are erased with it.
+    /// Delete an item without open holds or unshipped sales. Its other sales are erased with it.
     ///
     /// The command first names the bundles, orders, draw and links that depend on the item.
     #[command(after_help = "Example:
@@ -220,6 +220,9 @@ hall.json:
         /// Delete only if the item still has this revision (from `item get`).
         #[arg(long, value_name = "REVISION")]
         if_match: Option<u64>,
+        /// Erase paid sales too that have not shipped, or that never ship.
+        #[arg(long)]
+        erase_sales: bool,
         /// Do not ask if something depends on the item. There is no prompt without a terminal or
         /// with --json.
         #[arg(long, short)]
@@ -360,8 +363,9 @@ impl ItemVerb {
             ItemVerb::Close { named: ItemArg { item }, yes } => {
                 return Box::pin(Ending::Close.run(&item, yes, &global)).await;
             }
-            ItemVerb::Delete { item, if_match, yes } => {
-                return Box::pin(Ending::Delete { if_match }.run(&item, yes, &global)).await;
+            ItemVerb::Delete { item, if_match, erase_sales, yes } => {
+                return Box::pin(Ending::Delete { if_match, erase_sales }.run(&item, yes, &global))
+                    .await;
             }
             ItemVerb::Availability { item, linearizable, buckets, region } => {
                 let consistency = if linearizable { "linearizable" } else { "local" };

@@ -29,13 +29,17 @@ pub(crate) struct RuleArgs {
     /// order with the item, unless `order rules --hold-for-payment` allows more during a payment.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_lifetime_ms: Option<u64>,
-    /// Maximum units held or sold per buyer and region. Each hold then needs a buyer.
+    /// Maximum units held or sold per buyer. Each hold then needs a buyer.
     #[arg(long, value_name = "UNITS", value_parser = quantity)]
     limit_per_buyer: Option<u64>,
     /// Count a sale against the limit only for this long, like 30d. With 0, as by default, it
     /// counts until the item is closed.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     limit_period: Option<u64>,
+    /// Give a buyer the limit in each region. Regions on several shards cannot share one limit.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true")]
+    limit_per_region: Option<bool>,
     /// Refuse holds that name no buyer, also without a limit; --buyer-required=false ends that.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
@@ -65,8 +69,8 @@ pub(crate) struct RuleArgs {
     /// Undo --no-shipping.
     #[arg(long, conflicts_with = "no_shipping")]
     shipping: bool,
-    /// Keep all regions on the item's home shard, each in one bucket. Orders then place, edit and
-    /// change its lines like any other. Buckets never move, so give it before the regions exist.
+    /// Keep all regions on the item's home shard, as a shop does by default if each has one bucket.
+    /// --local-regions=false gives new regions leaders on other shards. Buckets never move.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
     local_regions: Option<bool>,
@@ -136,6 +140,9 @@ impl RuleArgs {
         if let Some(ms) = self.limit_period {
             definition.insert("limit_period_ms".to_owned(), json!(ms));
         }
+        if let Some(is_per_region) = self.limit_per_region {
+            definition.insert("limit_per_region".to_owned(), json!(is_per_region));
+        }
         if let Some(ms) = self.sold_retention {
             definition.insert("sold_retention_ms".to_owned(), json!(ms));
         }
@@ -187,6 +194,7 @@ mod tests {
             max_lifetime_ms: None,
             limit_per_buyer: None,
             limit_period: None,
+            limit_per_region: None,
             buyer_required: None,
             waiting: WaitingArgs::default(),
             includes: IncludesArgs::default(),

@@ -43,7 +43,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     }
     console.data(&list, || {
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
-        columns.extend(present(&items, &["limit_period"]));
+        columns.extend(present(&items, &["limit_period", "limit_per_region"]));
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
         columns.extend(present(&items, &["sold_retention", "ships", "collapsed", "local_regions"]));
         rows(&items, &columns)

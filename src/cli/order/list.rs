@@ -30,6 +30,8 @@ struct OrderListView {
     orders: Vec<Reservation>,
     #[serde(default)]
     omits_old_sales: bool,
+    #[serde(default)]
+    single_holds: usize,
 }
 
 impl OrderListArgs {
@@ -40,11 +42,17 @@ impl OrderListArgs {
         };
         let path = format!("/v1/orders?{filter}");
         let body = self.page.joined(client, &path, "orders", PAGE_ORDERS_MAX).await?;
-        let OrderListView { orders, omits_old_sales } = decode(&body)?;
+        let OrderListView { orders, omits_old_sales, single_holds } = decode(&body)?;
         if self.unshipped {
             print_picks(console, &body, &orders);
         } else {
             print_orders(console, &body, &orders);
+        }
+        if single_holds > 0 {
+            let holds = counted(single_holds, "paid single hold");
+            console.message(&format!(
+                "note: {holds} must ship too. `holdfast hold list --unshipped` has every sale to ship"
+            ));
         }
         if omits_old_sales {
             console.message(

@@ -117,6 +117,24 @@ impl OrderArg {
         Ok(order.clone())
     }
 
+    /// Returns the order that was packed without counts. A number does not say whether that was
+    /// before an exchange, so it ships only an order that has no other paid version.
+    pub(super) async fn to_ship(&self, client: &Client) -> Result<Reservation, CliError> {
+        use ReservationState::{Returned, Sold};
+        let found = self.orders(client).await?;
+        let order = self.choose(&found, OrderStage::Paid)?;
+        let paid = Vec::from_iter(found.iter().filter(|it| matches!(it.state, Sold | Returned)));
+        if order.shipped == 0 && paid.len() > 1 {
+            let cause = format!(
+                "{:?} was exchanged since its payment, and the parcel may have the earlier units. \
+                 Nothing was shipped. Ship the id of the order that you have packed",
+                self.order
+            );
+            return Err(refusal(&cause, order_table(paid)));
+        }
+        Ok(order.clone())
+    }
+
     /// Returns one order and its exchanges for the same buyer, oldest first. An id means one order.
     pub(super) async fn with_exchanges(
         &self,

@@ -101,7 +101,7 @@ After --unshipped, give `holdfast order ship` each order's id, line_count and un
     },
     /// Report that all lines have left the shelf. This is safe to repeat.
     ///
-    /// A number covers the same buyer's paid exchanges.
+    /// Without the counts, only an order ships that is unchanged since its payment.
     #[command(after_help = "Examples:
   holdfast order ship o7
   holdfast order ship o7 --line-count 4 --unit-count 6    # as `order list --unshipped` showed it

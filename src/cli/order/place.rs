@@ -146,7 +146,7 @@ pub(super) async fn set_region(
 }
 
 /// Gives each new line the region of its item's old line, or else another region of the old lines
-/// that its item has. In the default region, the buyer's limit would start again.
+/// that its item has.
 pub(super) async fn keep_regions(
     client: &Client,
     old: &[Reservation],
@@ -158,7 +158,7 @@ pub(super) async fn keep_regions(
         let Some(item) = regional_item(client, line).await? else { continue };
         let mut sources = chosen().filter(|it| it.item == item.item).chain(named());
         let source = sources.find(|it| item.regions.contains_key(&it.region));
-        line.region = source.map(|it| it.region.clone()).filter(|it| *it != item.default_region);
+        line.region = source.map(|it| it.region.clone()).filter(|it| it != DEFAULT_REGION);
     }
     Ok(())
 }

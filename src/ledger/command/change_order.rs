@@ -269,9 +269,10 @@ impl ChangeOrder {
 
 /// Returns a refusal, unless it asks for a retry.
 fn lasting(answer: &Answer) -> Option<Box<Refusal>> {
-    use Refusal::{ItemPaused, LinesEnding, NotOwner};
+    use Refusal::{ItemPaused, LinesEnding, NotOwner, Undecided};
     let Answer::Refused(why) = answer else { return None };
-    let is_passing = matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner);
+    let is_passing =
+        matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner | Undecided(_));
     if is_passing || answer.lacks_facts() {
         return None;
     }

@@ -100,7 +100,7 @@ impl Ledger {
         if item.record.retired {
             return CopyState::Erased;
         }
-        let held = self.held_here(key);
+        let held = self.kept_here(key);
         let ItemRecord { revision, mode, invariant_broken: broken, .. } = item.record;
         CopyState::Applied { revision, mode, held, broken }
     }

@@ -22,7 +22,7 @@ pub enum CopyState {
         revision: u64,
         /// Whether the item is open, paused or closed.
         mode: Mode,
-        /// Units in unexpired holds on the copy's shard.
+        /// The units on the copy's shard that prevent a deletion (`holds/item/deletion.rs`).
         held: u64,
         /// Whether a broken invariant has paused the copy.
         broken: bool,

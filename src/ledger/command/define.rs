@@ -68,9 +68,11 @@ impl Handler for Define {
     fn apply(define: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
             DefinePlan::Change(key) => {
-                if let Some(item) = ledger.touch_item(key) {
-                    item.revise_copies();
-                    let definition = define.definition_for(item);
+                if let Some(item) = ledger.items.get(&key) {
+                    let definition = ledger.as_stored(define.definition_for(item));
+                    if let Some(item) = ledger.touch_item(key) {
+                        item.revise_copies();
+                    }
                     ledger.redefine(key, &definition);
                 }
                 ledger.answer_item(key, false, false)
@@ -95,6 +97,9 @@ impl Define {
         definition.settings.ships = definition.settings.ships.or(item.settings().ships);
         let local_regions = &mut definition.settings.local_regions;
         *local_regions = local_regions.or(item.settings().local_regions);
+        let per_region = &mut definition.settings.limit_per_region;
+        *per_region = per_region.or(item.settings().limit_per_region);
+        definition.settings.spares_sales = item.settings().spares_sales;
         definition.settings.collapsed = item.is_collapsed();
         definition.settings.shares_shelf = item.settings().shares_shelf;
         definition.settings.closed_in_pause = item.settings().closed_in_pause;
@@ -126,6 +131,14 @@ impl Define {
 }
 
 impl Ledger {
+    /// Returns a definition without the values that this shard's rules do not store.
+    fn as_stored(&self, mut definition: Definition) -> Definition {
+        if !self.follows(Rule::RegionsAreLocalByDefault) {
+            definition.settings.local_regions.take_if(|is_local| !*is_local);
+        }
+        definition
+    }
+
     /// Checks a definition. Calls `regions` with the total only if the item is new.
     pub(crate) fn check_definition(
         &self,
@@ -156,6 +169,8 @@ impl Ledger {
             self.check_settings(define, None, buckets)?;
             let shards = regions.iter().flat_map(|region| region.shards.iter().copied());
             self.check_local_regions(&define.definition.settings, "local_regions", shards)?;
+            let is_one_shelf = regions.len() == 1 || self.are_local(&regions);
+            self.check_limit_of_regions(&define.definition, is_one_shelf)?;
             return Ok(DefinePlan::Create(regions));
         };
         let record = &item.record;
@@ -170,7 +185,8 @@ impl Ledger {
         if !define.has_regions_of(item, home) {
             return infeasible("regions", Obstacle::FixedRegions);
         }
-        if StoredDefinition::new(define.definition_for(item)) == record.definition {
+        let definition = self.as_stored(define.definition_for(item));
+        if StoredDefinition::new(definition.clone()) == record.definition {
             return self.item_unchanged(key);
         }
         self.check_settings(
@@ -188,6 +204,8 @@ impl Ledger {
         if !define.sold_keep_parts && self.changes_sold_parts(define, key, item) {
             return refuse(Refusal::Undecided(Choice::SoldBundles));
         }
+        let is_one_shelf = record.regions.len() == 1 || self.has_local_regions(item);
+        self.check_limit_of_regions(&definition, is_one_shelf)?;
         Ok(DefinePlan::Change(key))
     }
 
@@ -199,7 +217,11 @@ impl Ledger {
         let (regions, layout) = extended(&added, &[], &[]);
         let total = sum_of_quotas(added.iter().map(|new| &new.plan));
         let revision = self.first_revision(&define.name);
-        let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
+        let mut definition = self.as_stored(define.definition.clone());
+        if added.len() > 1 && self.are_local(&added) {
+            self.default_to_local(&mut definition.settings);
+        }
+        let mut record = ItemRecord::new(&define.name, &definition, revision, self.now());
         let quotas = Vec::from_iter(added.iter().map(|new| new.plan.quota));
         let plans = added.into_iter().map(|new| (new.name, new.plan)).collect();
         record.home = Some(HomeRecord { total, plans, config: revision, ..HomeRecord::default() });
@@ -209,10 +231,14 @@ impl Ledger {
             bucket.stock.receive(total);
         }
         self.note_adjustment(key, MovementKind::Created, signed(total), "");
-        if define.definition.settings.has_local_regions() {
+        if definition.settings.has_local_regions() {
             // Each region has one bucket, so their numbers are the regions' ordinals.
             for (to, quota) in (0..=u16::MAX).map(BucketId).zip(quotas).skip(1) {
                 self.move_from_first_bucket(key, to, quota);
+            }
+        } else if !self.has_pool(key) && self.follows(Rule::NewFloorsArePledged) {
+            for region in regions.iter().skip(1).filter(|region| region.floor > 0) {
+                self.pledge_to_region(key, region.ordinal, region.floor);
             }
         }
         key

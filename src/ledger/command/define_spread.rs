@@ -1,5 +1,5 @@
-//! Creates an item of several buckets. Bucket 0 starts with the whole total, unless the regions
-//! are local: then each has its quota at once.
+//! Creates an item of several buckets. Bucket 0 starts with the whole total, and pledges the other
+//! regions' floors. Local regions each have their quota at once.
 
 use std::collections::BTreeMap;
 

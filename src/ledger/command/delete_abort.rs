@@ -23,6 +23,9 @@ impl Handler<Delete> for DeleteAbort {
                 home.deleting = None;
             }
         }
+        if ledger.items.get(&key).is_some_and(|item| item.settings().spares_sales) {
+            ledger.change_settings(key, |settings| settings.spares_sales = false);
+        }
         ledger.answer_item(key, false, false)
     }
 }

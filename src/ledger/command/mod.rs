@@ -28,6 +28,7 @@ mod delete_abort;
 mod delete_at_revision;
 mod delete_begin;
 mod delete_commit;
+mod delete_unsold;
 mod draw_value;
 mod end_line;
 mod end_referred;
@@ -89,9 +90,9 @@ pub use self::final_adjust::*;
 pub use self::{
     accept_stock::*, adjust::*, adjust_many::*, archive::*, at_revision::*, batch::*,
     change_order::*, collapse::*, configure::*, confirm::*, copy_answered::*, count::*, define::*,
-    define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*,
-    end_referred::*, erase_copy::*, extend::*, gathered::*, give_up_volume::*, irregular::*,
-    lines_ended::*, lines_returned::*, lower_begin::*, lower_commit::*, move_line::*,
+    define_spread::*, delete_at_revision::*, delete_begin::*, delete_unsold::*, draw_value::*,
+    end_line::*, end_referred::*, erase_copy::*, extend::*, gathered::*, give_up_volume::*,
+    irregular::*, lines_ended::*, lines_returned::*, lower_begin::*, lower_commit::*, move_line::*,
     note_lines::*, note_write_offs::*, open_bucket::*, orders_told::*, place::*,
     protect::Protection, quotas_met::*, read_line::*, recall::*, record_actions::*,
     record_refund::*, release::*, remove_webhook::*, retire::*, return_line::*, return_units::*,
@@ -342,6 +343,8 @@ commands! {
     10 QuotasMet(QuotasMet),
     /// Pauses, resumes, closes or collapses an item if it has this revision (home shard).
     10 AtRevision(AtRevision),
+    /// Deletes an item that has no open hold and no unshipped sale (home shard).
+    12 DeleteUnsold(DeleteUnsold),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

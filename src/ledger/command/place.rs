@@ -21,6 +21,7 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::OwnedParts;
+use crate::shop::cart::{CartRole, check_expanded};
 use crate::shop::order::handover::OrderHandover;
 use crate::shop::order::renewal::OrderRepeat;
 use crate::shop::seats::UnitPlan;
@@ -255,7 +256,7 @@ impl Ledger {
         }
     }
 
-    /// Checks the role, lifetime, buyer and `confirm` of a placement under an unused key.
+    /// Checks the role, lifetime, buyer, region and `confirm` of a placement under an unused key.
     #[inline]
     pub(crate) fn check_terms(
         &self,
@@ -273,6 +274,10 @@ impl Ledger {
         if place.buyer.is_none() && self.limit_needs_buyer(item) {
             return refuse(Refusal::Undecided(Choice::Buyer));
         }
+        // A probe has asked for a line's region. Its refusal in step 2 would use up the cart's key.
+        if !matches!(place.options.cart.as_deref(), Some(CartRole::Line { .. })) {
+            self.check_region_is_named(place, item)?;
+        }
         let lacks_confirm = place.options.returns.as_ref().is_some_and(|it| it.lacks_confirm);
         if lacks_confirm && self.follows(Rule::ExchangeNeedsConfirm) {
             return refuse(Refusal::Undecided(Choice::Confirm));
@@ -289,7 +294,7 @@ impl Ledger {
     ) -> Checked<PlacePlan> {
         let PlaceOptions { wait_ms, cart, .. } = place.options;
         let buyer = place.buyer;
-        item.check_expanded(place, bucket)?;
+        check_expanded(place, item.settings().parts(), bucket)?;
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
         if wait_ms.is_some() {

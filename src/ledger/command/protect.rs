@@ -87,9 +87,15 @@ impl Ledger {
         if let Some(home) = &mut item.record.home {
             home.plans = plans.into_iter().collect();
         }
-        let receiver = item.first_of(region.ordinal).map(|first| first.bucket);
+        let ordinal = region.ordinal;
         let layout = item.record.layout.clone();
         self.apply_layout(key, &[region], layout);
+        self.pledge_to_region(key, ordinal, units);
+    }
+
+    /// Keeps units that bucket 0 has just received for a region's first bucket.
+    pub(super) fn pledge_to_region(&mut self, key: ItemRef, region: RegionOrdinal, units: u64) {
+        let receiver = self.items.get(&key).and_then(|item| Some(item.first_of(region)?.bucket));
         let Some(receiver) = receiver.filter(|bucket| *bucket != BucketId(0)) else { return };
         let Some(first) = self.buckets.get_mut(&first_bucket(key)) else { return };
         if first.is_pooled {

@@ -78,6 +78,8 @@ impl Handler for SetLayout {
                 return invalid("regions", "cannot be added to an item with a waiting list");
             }
             ledger.check_shelf_stays_whole(key, item, &added)?;
+            let is_one_shelf = ledger.stays_on_one_shard(key, item, &added);
+            ledger.check_limit_of_regions(&item.record.definition.terms, is_one_shelf)?;
         }
         let shards = added.iter().flat_map(|new| new.shards.iter().copied());
         ledger.check_local_regions(item.settings(), "regions", shards)?;
@@ -97,7 +99,11 @@ impl Handler for SetLayout {
                 home.plans = plan.plans.into_iter().collect();
             }
         }
+        let had_pool = ledger.has_pool(plan.item);
         ledger.apply_layout(plan.item, &plan.regions, plan.layout);
+        if !had_pool && ledger.has_pool(plan.item) {
+            ledger.note_local_regions(plan.item);
+        }
         if ledger.has_pool(plan.item) && ledger.tracked(plan.item).is_some() {
             ledger.share_shelf(plan.item);
         }
@@ -118,6 +124,21 @@ impl SetLayout {
 }
 
 impl Ledger {
+    /// Returns whether all of an item's regions are local, with the `added` ones.
+    fn stays_on_one_shard(&self, key: ItemRef, item: &StoredItem, added: &[NewRegion]) -> bool {
+        (item.record.layout.len() == 1 || self.has_pool(key)) && self.are_local(added)
+    }
+
+    /// Lets an item that has just become a pool keep its later regions local too.
+    fn note_local_regions(&mut self, key: ItemRef) {
+        let Some(item) = self.items.get(&key) else { return };
+        let mut settings = item.settings().clone();
+        self.default_to_local(&mut settings);
+        if settings != *item.settings() {
+            self.change_settings(key, |stored| *stored = settings);
+        }
+    }
+
     /// Refuses new regions for a linked item, and regions on other shards for an item whose shelf
     /// was counted or is short.
     fn check_shelf_stays_whole(
@@ -127,9 +148,7 @@ impl Ledger {
         added: &[NewRegion],
     ) -> Checked<()> {
         let has_pools = self.follows(Rule::LocalBucketsArePooled);
-        let is_on_one_shard = item.record.layout.len() == 1 || self.has_pool(key);
-        let stays_here = added.iter().all(|new| new.shards == [self.context.shard]);
-        if has_pools && is_on_one_shard && stays_here {
+        if has_pools && self.stays_on_one_shard(key, item, added) {
             return self.check_not_linked(key, "regions");
         }
         if self.tracked(key).is_some() {

@@ -31,6 +31,13 @@ pub struct Ship {
     /// The facts of other shards (`shop/order/carried.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub carried: Option<Box<Carried>>,
+    /// Whether the units have left, whatever the shelf has (`shop/shelf/departure.rs`). This field
+    /// and the next matter under later rules alone, so an older build may ignore them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub have_left: bool,
+    /// Whether the caller's node goes on to ship the lines of a cart.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub with_lines: bool,
 }
 
 /// A record and its new parts.
@@ -128,6 +135,9 @@ impl Ship {
         }
         let is_whole = hold.bucket.hall.is_none() || shipped == all;
         require(is_whole, "shipped", "must be all sold units: named units ship together")?;
+        if self.shipped.is_none() {
+            ledger.check_departure_of_hold(self, &hold)?;
+        }
         if !self.is_alone()
             && let Some(note) = ledger.note_of_shipment(&hold, shipped)
         {

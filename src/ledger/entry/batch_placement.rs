@@ -314,6 +314,7 @@ impl Ledger {
         }
         self.check_on_sale(item, region.ordinal).ok()?;
         self.check_sale_window(item).ok()?;
+        self.check_region_is_named(first, item).ok()?;
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms) {
             return None;
@@ -368,6 +369,10 @@ impl Ledger {
         }
         // Some of a buyer's sales may no longer count.
         if item.limit_period_ms().is_some() {
+            return true;
+        }
+        // Other buckets have units of the buyer too.
+        if bucket.is_pooled && item.rules.limit.is_some() && self.limit_covers_pool(item) {
             return true;
         }
         self.context.waiting.has(bucket.key)

@@ -65,6 +65,7 @@ impl Ledger {
     fn switch_rules(&mut self, newer: SchemaVersion) {
         let had_pools = self.follows(Rule::LocalBucketsArePooled);
         let had_lasting_limits = self.follows(Rule::LimitOutlastsRetention);
+        let had_one_limit = self.follows(Rule::LimitCoversRegions);
         let kept_unshipped = self.follows(Rule::UnshippedSaleStays);
         self.rules_version.update(&mut self.context, |version| *version = newer);
         if self.follows(Rule::LocalBucketsArePooled) && !had_pools {
@@ -76,6 +77,9 @@ impl Ledger {
         }
         if self.follows(Rule::LimitOutlastsRetention) && !had_lasting_limits {
             self.begin_limit_periods();
+        }
+        if self.follows(Rule::LimitCoversRegions) && !had_one_limit {
+            self.mark_limits_per_region();
         }
         if self.follows(Rule::UnshippedSaleStays) && !kept_unshipped {
             self.note_earlier_parcels();

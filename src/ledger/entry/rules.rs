@@ -229,6 +229,20 @@ rules! {
         ForgettingNeedsChoice,
         /// Before, the units that a line gave back to a dormant bucket first covered a shortage.
         CollapsedPoolNetsCredit,
+        /// Before, a shipment without counts took the units that were sold at that moment.
+        ChangedSaleNeedsCounts,
+        /// Before, a shipment took units that the shelf did not have, unasked.
+        EmptyShelfShipsNothing,
+        /// Before, every limit counted within a region, and no item said so.
+        LimitCoversRegions,
+        /// Before, a line without a region took the first region of any item.
+        LineNamesRegion,
+        /// Before, a new item's stock was for sale in bucket 0 until it had reached its floors.
+        NewFloorsArePledged,
+        /// Before, regions were local only on request, and `local_regions: false` was not stored.
+        RegionsAreLocalByDefault,
+        /// Before, an exchange of a bundle took the parts that its item had then.
+        ExchangeKeepsParts,
     }
 }
 

@@ -88,7 +88,7 @@ impl OptionalIndexes {
             context.references.replace(bucket, references, ReferenceShare::default());
             context.shipping.remove(bucket, OrderPosition::of(at, record));
         } else if record.awaits_shipment() {
-            context.shipping.note(at, record, false);
+            context.shipping.note(at, record, self.is_book, false);
             if let Some(erased) = &mut context.erased_lines {
                 erased.extend(ErasedLine::of(record));
             }
@@ -117,7 +117,7 @@ impl ShopShares {
         }
         context.carts.replace(at, self.cart, CartShare::of(changed), context.now);
         if changed.awaits_shipment() != self.awaits_shipment {
-            context.shipping.note(at, changed, !self.awaits_shipment);
+            context.shipping.note(at, changed, self.indexes.is_book, !self.awaits_shipment);
         }
         if self.indexes.has_claim_queue {
             context.claims.note(at, self.claim, Claim::of(changed));
@@ -154,7 +154,7 @@ impl Bucket {
         let RecordAddress { slot, sequence, .. } = at;
         context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
         if record.awaits_shipment() {
-            context.shipping.note(at, record, true);
+            context.shipping.note(at, record, self.is_book, true);
         }
         if self.has_claim_queue {
             context.claims.note(at, None, Claim::of(record));

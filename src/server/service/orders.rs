@@ -159,6 +159,12 @@ impl Gateway {
         })
     }
 
+    /// Sums `Ledger::unshipped_holds` over this node's replicas.
+    pub(crate) fn unshipped_holds(&self, tenant: &str) -> u64 {
+        let shards = self.node.shards().into_iter();
+        shards.filter_map(|shard| self.read_local(shard, |it| it.unshipped_holds(tenant))).sum()
+    }
+
     /// Runs the steps of a scan on this node's replica, if it has one.
     pub(crate) async fn scan_orders(
         &self,

@@ -9,14 +9,14 @@ use crate::harness::{Answer, Fleet, Plan, place_line};
 use crate::orders::{basket, with};
 
 #[track_caller]
-fn asks_for(answer: Answer, reason: &str) -> Value {
+pub(crate) fn asks_for(answer: Answer, reason: &str) -> Value {
     let problem = says(answer, "428 choice-required");
     has(&problem, json!({"reason": reason, "retryable": false}));
     problem
 }
 
 /// Places a single hold through the clerk's door.
-async fn hold(shop: Clerk<'_>, item: &str, key: &str, body: Value) -> Answer {
+pub(crate) async fn hold(shop: Clerk<'_>, item: &str, key: &str, body: Value) -> Answer {
     if !shop.is_batched {
         return shop.send(&place_line(item), key, body).await;
     }
@@ -24,7 +24,7 @@ async fn hold(shop: Clerk<'_>, item: &str, key: &str, body: Value) -> Answer {
     shop.send(BATCH, key, json!({"operations": [operation]})).await
 }
 
-async fn put(shop: Clerk<'_>, item: &str, body: Value) -> Answer {
+pub(crate) async fn put(shop: Clerk<'_>, item: &str, body: Value) -> Answer {
     shop.send(&format!("PUT /v1/items/{item}"), "-", body).await
 }
 
@@ -231,6 +231,48 @@ pub(super) async fn sold_bundles_get_other_parts_only_on_request(shop: Clerk<'_>
     shop.has_sold("friday=7 saturday=7 sunday=0").await;
 }
 
+pub(super) async fn exchange_keeps_the_parts_that_were_bought(shop: Clerk<'_>) {
+    shop.stock("friday=7 saturday=7 sunday=7").await;
+    shop.define("season", json!({"total": 7, "includes": units("friday saturday")})).await;
+    let mut line = shop.sell("o1", "season=2").await["lines"][0].take();
+    for days in ["friday sunday", ""] {
+        shop.define("season", json!({"includes": units(days), "sold_keep_parts": true})).await;
+        let gift = with(gift(&line), json!({"confirm": true}));
+        let more = with(gift.clone(), json!({"lines": units("season=2")}));
+        says(shop.send("POST /v1/orders", "more", more).await, "422 lines");
+        let mut passed_on = shop.grant("POST /v1/orders", gift).await;
+        assert_eq!(lines_of(&passed_on), "season 1/1, +friday 1/1, +saturday 1/1");
+        shop.has_sold("friday=2 saturday=2 sunday=0").await;
+        line = passed_on["lines"][0].take();
+    }
+}
+
+pub(super) async fn deletion_erases_no_unshipped_sale_unasked(shop: Clerk<'_>) {
+    let delete = async |path: &str| shop.send(&format!("DELETE /v1/items/{path}"), "-", Value::Null).await;
+    shop.stock("mug=9 cup=9 ticket=9").await;
+    let order = shop.sell("o1", "mug cup ticket").await;
+    shop.does(&order["lines"][1], "ship", json!({})).await;
+    says(delete("cup").await, "200");
+    for item in ["mug", "ticket"] {
+        asks_for(delete(item).await, "erase-sales");
+        shop.has_sold(item).await;
+        let erased = says(delete(&format!("{item}?erase_sales=true")).await, "200");
+        has(&erased["sales"][0], json!({"item": item}));
+    }
+
+    // Only another shard knows this sale.
+    let regions = json!({"eu": {"quota": 1}, "us": {"quota": 8, "floor": 8}});
+    shop.define("cam", json!({"total": 9, "regions": regions, "local_regions": false})).await;
+    shop.audit_shows("cam", "/buckets/1/available", 8).await;
+    let sale = says(hold(shop, "cam", "h1", json!({"quantity": 1, "region": "us"})).await, "201");
+    says(delete("cam").await, "409 stock-committed");
+    shop.does(&sale, "confirm", json!({})).await;
+    asks_for(delete("cam").await, "erase-sales");
+    has(&shop.read("/v1/items/cam").await, json!({"state": "open"}));
+    shop.does(&sale, "ship", json!({})).await;
+    says(delete("cam").await, "200");
+}
+
 #[tokio::test]
 async fn commands_ask_for_the_same_choices() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
@@ -254,6 +296,16 @@ async fn commands_ask_for_the_same_choices() {
     shop.sell("8", "set").await;
     is_refused(&fleet, "item set set --includes cup", 1, &["--sold-keep-parts"]);
     exits(&fleet, "item set set --includes cup --sold-keep-parts", 0);
+
+    is_refused(&fleet, "item delete set", 1, &["--erase-sales"]);
+    exits(&fleet, "item delete set --erase-sales", 0);
+
+    let regions = "--total 4 --region eu=2 --region us=2:0:1 --limit-per-buyer 1";
+    exits(&fleet, &format!("item create cam {regions} --limit-per-region"), 0);
+    is_refused(&fleet, "order place --buyer ann --line cam=1", 1, &["--region"]);
+    for region in ["eu", "us"] {
+        exits(&fleet, &format!("order place --buyer ann --region {region} --line cam=1"), 0);
+    }
 }
 
 #[tokio::test]

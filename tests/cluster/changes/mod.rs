@@ -4,12 +4,13 @@
 //! Most cases share one cluster, in which each has a tenant of its own. They run here through a
 //! follower. A drill repeats them on the leader and in batches.
 
-mod choices;
+pub(crate) mod choices;
 pub(crate) mod clerk;
 mod features;
 mod lasting;
 mod listing;
 mod money;
+mod parcels;
 mod refusals;
 pub(crate) mod restore;
 mod shipping;
@@ -67,6 +68,12 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     choices::definition_drops_no_rule_unasked,
     choices::close_allows_nothing_that_the_pause_refused,
     choices::sold_bundles_get_other_parts_only_on_request,
+    choices::exchange_keeps_the_parts_that_were_bought,
+    choices::deletion_erases_no_unshipped_sale_unasked,
+    parcels::changed_order_ships_only_with_its_counts,
+    parcels::hold_with_a_cancelled_unit_ships_only_by_its_total,
+    parcels::empty_shelf_ships_only_units_that_have_left,
+    parcels::list_counts_the_single_holds_to_ship,
     refusals::only_a_paid_order_of_the_tenant_changes,
     refusals::return_names_one_line_and_units_that_it_has,
     refusals::key_acts_once_and_shows_the_present_order,

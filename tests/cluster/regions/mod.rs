@@ -2,6 +2,7 @@
 //!
 //! The cases share the cluster of `spread/`, and `promises/quota.rs` runs them.
 
+mod choices;
 mod figures;
 mod floor_model;
 mod floors;
@@ -21,11 +22,16 @@ use crate::orders::with;
 pub(crate) const FLOOR_CASES: &[(&str, OrderCase)] = cases![
     floors::moved_quota_reaches_the_first_region,
     floors::only_a_protected_delivery_stays_in_its_region,
+    choices::floor_is_protected_when_its_call_returns,
     floors::unknown_region_is_refused_with_advice,
 ];
 
 /// These cases need `--shop`.
 pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
+    choices::new_regions_are_local_unless_the_item_says_otherwise,
+    choices::local_regions_have_one_limit_through_every_door,
+    choices::limit_on_several_shards_must_count_by_region,
+    choices::line_names_its_region_unless_the_item_has_a_default,
     local::all_buckets_stay_at_home,
     local::line_borrows_through_every_door,
     local::final_change_is_refused_only_at_the_other_floor,

@@ -229,3 +229,27 @@ pub struct NewBucket {
     /// The bucket's shard.
     pub shard: u16,
 }
+
+impl RegionStock {
+    /// Returns the units by which the region is below its floor.
+    #[doc(hidden)]
+    pub fn unfilled(&self) -> u64 {
+        self.floor.saturating_sub(self.units())
+    }
+
+    fn units(&self) -> u64 {
+        self.available.saturating_add(self.held).saturating_add(self.sold)
+    }
+}
+
+impl ItemLayout {
+    /// Returns whether a floor lacks units that are on their way, or that another region can spare.
+    #[doc(hidden)]
+    pub fn is_filling_floor(&self) -> bool {
+        let is_moving = self.in_transit > 0 || self.buckets.iter().any(|it| it.earmarked > 0);
+        let can_spare =
+            |region: &RegionStock| region.available > 0 && region.units() > region.floor;
+        self.regions.values().any(|region| region.unfilled() > 0)
+            && (is_moving || self.regions.values().any(can_spare))
+    }
+}

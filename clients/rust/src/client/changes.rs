@@ -136,6 +136,14 @@ impl<'a> ChangeCall<'a> {
         ChangeCall::new("ship", json!({"line_count": line_count, "unit_count": unit_count}), None)
     }
 
+    /// Lets a shipment say that its units have left, whatever the shelf has.
+    pub fn have_left(mut self, have_left: bool) -> ChangeCall<'a> {
+        if have_left {
+            self.body["have_left"] = true.into();
+        }
+        self
+    }
+
     /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
     /// still be sold, but only with `reacquire`. Each attempt leaves the same choice open.
     fn is_settled_by(&self, problem: &Problem) -> bool {

@@ -64,11 +64,14 @@ pub struct ItemDefinition {
     /// closed. It is kept when absent; 0 removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_period_ms: Option<u64>,
+    /// True gives a buyer `limit_per_buyer` in each region. Kept when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit_per_region: Option<bool>,
     /// False if the units never ship, as for a ticket. Kept when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ships: Option<bool>,
-    /// Keeps all regions on the item's home shard, so that orders treat its lines like any other.
-    /// Kept when absent.
+    /// Keeps all regions on the item's home shard, as a shop does by default. False gives them
+    /// leaders on other shards. Kept when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_regions: Option<bool>,
     /// Lets `includes` change while bundles are held or sold, which keep their old parts.
@@ -182,6 +185,9 @@ pub struct ItemInfo {
     /// How long a sale counts against `limit_per_buyer`, in ms, unless it does so for ever.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_period_ms: Option<u64>,
+    /// True if a buyer gets `limit_per_buyer` in each region.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limit_per_region: bool,
     /// False if the units never ship, as for a ticket.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub ships: bool,
@@ -227,6 +233,7 @@ impl ItemInfo {
             draw: self.draw.clone(),
             sold_retention_ms: self.sold_retention_ms,
             limit_period_ms: self.limit_period_ms,
+            limit_per_region: self.limit_per_region.then_some(true),
             ships: (!self.ships).then_some(false),
             local_regions: self.local_regions.then_some(true),
         }
@@ -322,13 +329,27 @@ impl Client {
         self.switch_item(item, "close", deadline).await
     }
 
-    /// Deletes an item that has no open holds.
+    /// Deletes an item that has no open holds and no unshipped sales.
     ///
     /// # Errors
     ///
     /// As [`Client::send`]. After `Unknown`, [`Client::get_item`] shows whether the item is gone.
     pub async fn delete_item(&self, item: &str, deadline: Instant) -> Result<(), CallError> {
         let path = resource("items", item)?;
+        self.send::<()>(Method::DELETE, &path, None, None, deadline).await.map(drop)
+    }
+
+    /// As [`Client::delete_item`], and also erases paid sales that have not shipped.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::delete_item`].
+    pub async fn delete_item_and_sales(
+        &self,
+        item: &str,
+        deadline: Instant,
+    ) -> Result<(), CallError> {
+        let path = format!("{}?erase_sales=true", resource("items", item)?);
         self.send::<()>(Method::DELETE, &path, None, None, deadline).await.map(drop)
     }
 

@@ -74,11 +74,12 @@ impl Client {
     }
 
     /// Reports that a whole sale has shipped, with its lines and parts. It is safe to repeat.
-    /// For an order, [`Client::ship_order`] also checks that the parcel is still right.
     ///
     /// # Errors
     ///
-    /// As [`Client::send`].
+    /// `Refused` with `choice-required` if the sale has changed since its payment, or the shelf
+    /// lacks its units: use [`Client::ship_order`] or [`Client::ship_up_to`]. Otherwise as
+    /// [`Client::send`].
     pub async fn ship_all(&self, id: &str, deadline: Instant) -> Result<Reservation, CallError> {
         self.apply(id, ChangeCall::of_shipment(None, true), deadline).await
     }
@@ -88,19 +89,46 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// `Refused` with `order-changed` if units were cancelled meanwhile. An outage or a bad token
-    /// is `Unknown`: repeat the call.
+    /// `Refused` with `order-changed` if units were cancelled meanwhile, and with `choice-required`
+    /// if the shelf lacks them. An outage or a bad token is `Unknown`: repeat the call.
     pub async fn ship_order(
         &self,
         order: &Reservation,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.ship_parcel(order, false, deadline).await
+    }
+
+    /// As [`Client::ship_order`], for units that have left although the shelf's figure lacks them.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::ship_order`].
+    pub async fn ship_order_that_has_left(
+        &self,
+        order: &Reservation,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.ship_parcel(order, true, deadline).await
+    }
+
+    async fn ship_parcel(
+        &self,
+        order: &Reservation,
+        have_left: bool,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
         let Some(unit_count) = order.unit_count else {
             let rule = "is absent: pass a paid order with its lines, as from `orders_to_ship`";
             return Err(CallError::Refused(invalid("unit_count", rule)));
         };
-        let call = ChangeCall::of_parcel(order.line_count, unit_count);
-        self.apply(&order.id, call, deadline).await.map_err(|error| final_or_unknown(error, None))
+        let call = ChangeCall::of_parcel(order.line_count, unit_count).have_left(have_left);
+        self.apply(&order.id, call, deadline).await.map_err(|error| {
+            // No money depends on a shipment, so an open choice is a plain refusal.
+            let is_choice =
+                matches!(&error, CallError::Refused(why) if why.slug == "choice-required");
+            if is_choice { error } else { final_or_unknown(error, None) }
+        })
     }
 
     /// Raises the running total of a hold's or a line's shipped units, so it is safe to repeat. The

@@ -19,6 +19,8 @@ struct LineModel<'a> {
     id: &'a str,
     item: &'a str,
     ships: bool,
+    is_appended: bool,
+    has_cancelled_units: bool,
     unshipped: u64,
     with_buyer: u64,
     came_back: u64,
@@ -65,7 +67,7 @@ impl<'a> OrderModel<'a> {
         if op.f() == Action::Change {
             next.change(op, last)?;
         } else if op.f() == Action::Ship {
-            next.ship(input.line_count)?;
+            next.ship(input.line_count, input.unit_count)?;
         } else if input.quantity.is_some() {
             next.return_part(input)?;
         } else {
@@ -104,14 +106,18 @@ impl<'a> OrderModel<'a> {
         Some(())
     }
 
-    fn ship(&mut self, line_count: Option<usize>) -> Option<()> {
+    fn ship(&mut self, line_count: Option<usize>, unit_count: Option<u64>) -> Option<()> {
         let is_refused = if self.has_had_ship {
             line_count.is_none() && self.lines.iter().any(|line| line.ships && line.unshipped > 0)
         } else {
             self.is_emptied()
         };
         let count = line_count.unwrap_or(self.lines.len());
-        for line in self.lines.get_mut(..count)?.iter_mut().filter(|line| line.ships) {
+        let goods = Vec::from_iter(self.lines.get(..count)?.iter().filter(|line| line.ships));
+        if !is_parcel_of(&goods, line_count, unit_count) {
+            return None;
+        }
+        for line in self.lines[..count].iter_mut().filter(|line| line.ships) {
             line.with_buyer += std::mem::take(&mut line.unshipped);
         }
         self.has_had_ship = true;
@@ -145,10 +151,24 @@ impl<'a> OrderModel<'a> {
     }
 }
 
+/// Returns whether a ship's counts fit the lines that it covers. Without them, those must be as they
+/// were paid, or have no unit left to ship.
+fn is_parcel_of(goods: &[&LineModel<'_>], line_count: Option<usize>, units: Option<u64>) -> bool {
+    if let Some(units) = units {
+        return units == goods.iter().map(|it| it.unshipped + it.with_buyer + it.came_back).sum();
+    }
+    let is_unforeseen = |line: &&LineModel<'_>| {
+        line.has_cancelled_units || (line_count.is_none() && line.is_appended && line.unshipped > 0)
+    };
+    !goods.iter().any(is_unforeseen) || goods.iter().all(|line| line.unshipped == 0)
+}
+
 impl<'a> LineModel<'a> {
     fn sold(&(item, line): &(&'a str, &'a HoldRow)) -> LineModel<'a> {
         let ships = line.facts.ships != Some(false);
-        LineModel { id: &line.id, item, ships, unshipped: line.quantity, ..LineModel::default() }
+        let is_appended = line.facts.change.is_some();
+        let unshipped = line.quantity;
+        LineModel { id: &line.id, item, ships, is_appended, unshipped, ..LineModel::default() }
     }
 
     fn give_back(&mut self, units: u64, is_parcel: bool, is_written_off: bool) {
@@ -157,6 +177,7 @@ impl<'a> LineModel<'a> {
             self.came_back += units;
         } else {
             self.unshipped -= units;
+            self.has_cancelled_units |= units > 0;
         }
         if is_written_off {
             self.written_off += units;

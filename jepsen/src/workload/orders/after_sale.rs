@@ -13,7 +13,8 @@ impl ShopClient<'_> {
             Box::pin(self.cancel_unit(id, spread, after_shipment.is_some())).await;
         }
         if after_shipment.is_some() {
-            let ship = self.on_hold(id);
+            let order = self.read(id).await?;
+            let ship = self.parcel(&order);
             self.finish(Action::Ship, &ship).await;
         }
         if self.tries(OrderFeature::Exchange, 50) {

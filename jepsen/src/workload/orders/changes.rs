@@ -221,10 +221,23 @@ impl ShopClient<'_> {
         Some(Value { taken_back, lines: Some(lines), ..self.on_hold(&order.id) })
     }
 
-    /// Draws a ship of the lines that were read. Some omit `line_count`, like a released client.
+    /// Draws a ship of the lines that were read. Some omit one count, or both.
     fn ship(&mut self, order: &HoldRow) -> Call {
-        let line_count = order.facts.line_count.filter(|_| self.worker.rng.percent(70));
-        (Action::Ship, Value { line_count, ..self.on_hold(&order.id) })
+        let parcel = self.parcel(order);
+        let input = match self.worker.rng.below(100) {
+            0..60 => parcel,
+            60..75 => Value { unit_count: None, ..parcel },
+            _ => Value { line_count: None, unit_count: None, ..parcel },
+        };
+        (Action::Ship, input)
+    }
+
+    /// Returns the ship of an order as it was read.
+    pub(super) fn parcel(&mut self, order: &HoldRow) -> Value {
+        let line_count = order.facts.line_count;
+        let goods = order.facts.lines.iter().filter(|line| !line.never_ships());
+        let units = goods.map(|line| line.sold + line.came_back.unwrap_or(0)).sum();
+        Value { line_count, unit_count: line_count.and(Some(units)), ..self.on_hold(&order.id) }
     }
 
     fn new_line(&mut self, at: usize) -> Value {

@@ -1,6 +1,6 @@
 //! Keeps the regions of a collapsed item apart, although bucket 0 now sells for all of them.
 //!
-//! A key and a buyer's limit each apply within one region. A referred hold therefore stores the
+//! A key applies within one region, and so may a limit. A referred hold therefore stores the
 //! region that it named. Its view shows that region, and the closing of that region applies to it.
 //!
 //! The indexes of bucket 0, by key and by buyer, know no regions. If one of them finds a match, the
@@ -128,9 +128,12 @@ impl Ledger {
         None
     }
 
-    /// Returns a buyer's held and sold units in the region of `at`, including those of a referral.
+    /// Returns the units that count against a buyer's limit at `at`, including those of a referral.
     #[inline]
     pub(crate) fn usage_at(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> BuyerUnits {
+        if self.has_one_limit(at) {
+            return self.usage_in_pool(at, buyer);
+        }
         let mut own = bucket.usage(at.slot, buyer, self.now().0, &self.context.hasher);
         if own != BuyerUnits::NONE && self.mixes_regions(at.item) {
             own = self.scan_usage(at, bucket, buyer);

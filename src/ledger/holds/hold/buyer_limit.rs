@@ -1,19 +1,21 @@
 //! The limit on units per buyer (`limit_per_buyer`), and `buyer_required`.
 //!
-//! A buyer's unexpired holds and purchases count against the limit, within one region. All of them
-//! are in one slot of one bucket, so the check is local. `holds/slot/buyer_counts.rs` keeps the
-//! counts.
+//! A buyer's unexpired holds and purchases count against the limit. Those of one region are in one
+//! slot of one bucket, and a pool has all its buckets on one shard, so the check is local. Regions
+//! on several shards cannot share a limit, so their item needs `limit_per_region`.
+//! `holds/slot/buyer_counts.rs` keeps the counts.
 //!
 //! | the item has | a sale counts | because |
 //! |---|---|---|
 //! | no period | until the item is closed | it leaves its units to `holds/bucket/filed_units.rs` |
 //! | a period | for that time from its placement | the item keeps it in memory for as long |
 
+use super::grant::KeyLocation;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::SlotHasher;
 use crate::validate::{Checked, invalid, refuse};
-use crate::{Answer, ItemRef, Ledger, Mode, Refusal, RegionOrdinal, Rule};
+use crate::{Answer, Choice, Definition, ItemRef, Ledger, Mode, Refusal, RegionOrdinal, Rule};
 
 /// The units that count against a buyer's limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +81,70 @@ impl Ledger {
         item.rules.limit.is_some() && self.follows(Rule::LimitNeedsBuyer)
     }
 
+    /// Returns whether the limit at a location counts the buyer's units in all regions of a pool.
+    #[inline]
+    pub(crate) fn has_one_limit(&self, at: KeyLocation) -> bool {
+        at.is_pooled && self.items.get(&at.item).is_some_and(|item| self.limit_covers_pool(item))
+    }
+
+    /// As [`Ledger::has_one_limit`], for an item that is pooled.
+    pub(crate) fn limit_covers_pool(&self, item: &StoredItem) -> bool {
+        item.settings().limit_per_region.is_none() && self.follows(Rule::LimitCoversRegions)
+    }
+
+    /// Returns the region in which a location's units count against the limit.
+    #[inline]
+    pub(crate) fn region_of_limit(&self, at: KeyLocation) -> RegionOrdinal {
+        if self.has_one_limit(at) { RegionOrdinal(0) } else { at.region }
+    }
+
+    /// Returns a buyer's units in all buckets of a pool. After a collapse, bucket 0 has records of
+    /// every region.
+    pub(crate) fn usage_in_pool(&self, at: KeyLocation, buyer: &str) -> BuyerUnits {
+        let mut sum = BuyerUnits::NONE;
+        let Some(item) = self.items.get(&at.item) else { return sum };
+        for bucket in self.buckets_of(at.item) {
+            let has_all_regions = item.is_collapsed() && !item.is_dormant(bucket.key);
+            let mut units = bucket.usage(at.slot, buyer, self.now().0, &self.context.hasher);
+            for region in item.record.regions.iter().map(|region| region.ordinal) {
+                if has_all_regions || region == bucket.region {
+                    units = self.counted_units(bucket, at.slot, region, buyer, units);
+                }
+            }
+            sum.held = sum.held.saturating_add(units.held);
+            sum.sold = sum.sold.saturating_add(units.sold);
+        }
+        sum
+    }
+
+    /// Refuses a limit that the item's regions cannot share, unless the definition says so.
+    pub(crate) fn check_limit_of_regions(
+        &self,
+        definition: &Definition,
+        can_share_limit: bool,
+    ) -> Checked<()> {
+        let wants_one_limit = definition.limit_per_buyer.is_some()
+            && definition.settings.limit_per_region != Some(true);
+        if wants_one_limit && !can_share_limit && self.follows(Rule::LimitCoversRegions) {
+            return refuse(Refusal::Undecided(Choice::LimitPerRegion));
+        }
+        Ok(())
+    }
+
+    /// Lets each item whose regions cannot share its limit say so, in the entry that switches the
+    /// rules. The copies follow their home.
+    pub(crate) fn mark_limits_per_region(&mut self) {
+        let cannot_share = |item: &StoredItem| {
+            let is_at_home = item.record.home.is_some() && !item.record.retired;
+            let has_regions = item.record.regions.len() > 1;
+            is_at_home && has_regions && item.rules.limit.is_some() && !self.has_local_regions(item)
+        };
+        let keys = self.items.iter().filter(|(_, item)| cannot_share(item)).map(|(key, _)| key);
+        for key in Vec::from_iter(keys) {
+            self.revise_settings(key, |settings| settings.limit_per_region = Some(true));
+        }
+    }
+
     /// Returns whether an item counts the units of the sales that leave memory.
     pub(crate) fn counts_old_sales(&self, key: ItemRef) -> bool {
         let Some(item) = self.live_item(key) else { return false };
@@ -132,11 +198,7 @@ impl Ledger {
             is_at_home.then_some((key, own_ms.max(self.sold_retention_ms())))
         });
         for (key, period_ms) in Vec::from_iter(periods) {
-            let Some(item) = self.touch_item(key) else { continue };
-            let mut definition = item.record.definition.to_definition();
-            definition.settings.limit_period_ms = Some(period_ms);
-            item.revise_copies();
-            self.redefine(key, &definition);
+            self.revise_settings(key, |settings| settings.limit_period_ms = Some(period_ms));
         }
     }
 }

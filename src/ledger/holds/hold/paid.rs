@@ -29,6 +29,7 @@ use crate::holds::record::cart_parts::CartPart;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::unit_ids::{UnitChoice, UnitIds};
 use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::cart::check_expanded;
 use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
@@ -247,7 +248,7 @@ impl Ledger {
         self.check_cart_role(place, location, item)?;
         if let Some(order) = place.order() {
             order.check_form()?;
-            item.check_expanded(place, bucket)?;
+            check_expanded(place, item.settings().parts(), bucket)?;
             let demand = self.paid_demand(location, item, bucket, place.quantity)?;
             let mut plan = PlacePlan::new(location, demand);
             if let Some(role) = &place.options.cart {
@@ -264,7 +265,7 @@ impl Ledger {
         match place.options.predecessor() {
             Some(predecessor) => self.plan_replacement(place, predecessor, found),
             None => self.check_line(
-                LineClaim::New(place),
+                LineClaim::New(place, None),
                 EarlierUnits::NONE,
                 None,
                 &|_| PlannedUnits::default(),

@@ -60,7 +60,7 @@ impl HoldRules {
 pub struct Definition {
     /// The rules for holds placed from now on.
     pub rules: HoldRules,
-    /// How many units a buyer may have held and sold at once within a region; none when absent.
+    /// How many units a buyer may have held and sold at once; none when absent.
     pub limit_per_buyer: Option<u64>,
     /// Whether a placement without a buyer is refused.
     pub buyer_required: bool,
@@ -98,8 +98,11 @@ impl Definition {
             shares_shelf,
             closed_in_pause,
             limit_period_ms,
+            limit_per_region,
+            spares_sales,
         } = settings;
-        if *closed_in_pause || limit_period_ms.is_some() {
+        let has_terms_of_limit = limit_period_ms.is_some() || limit_per_region.is_some();
+        if *closed_in_pause || *spares_sales || has_terms_of_limit {
             SchemaVersion(12)
         } else if local_regions.is_some() || *shares_shelf {
             SchemaVersion(10)
@@ -135,7 +138,7 @@ impl StoredDefinition {
         definition.settings.sold_retention_ms.take_if(|ms| *ms == 0);
         definition.settings.limit_period_ms.take_if(|ms| *ms == 0);
         definition.settings.ships.take_if(|ships| *ships);
-        definition.settings.local_regions.take_if(|is_local| !*is_local);
+        definition.settings.limit_per_region.take_if(|is_per_region| !*is_per_region);
         let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
         StoredDefinition { terms: Arc::new(definition), metadata }
     }

@@ -4,6 +4,9 @@
 //! `DeleteCommit` is refused until each copy has acknowledged exactly that revision with no units
 //! held. `DeleteAbort` restores the previous mode through another revision. After the commit, the
 //! home shard's leader repeats `EraseCopy` to each shard until `CopyState::Erased` is logged.
+//!
+//! `DeleteUnsold` also sets `spares_sales`, which reaches each copy with its pause. The copy then
+//! reports its unshipped sales with its held units, so a confirm that races the pause counts too.
 
 use super::lookup::first_bucket;
 use crate::validate::{Checked, refuse};
@@ -19,11 +22,27 @@ impl Ledger {
         }
     }
 
-    /// Returns the units in unexpired holds on this shard, plus those last reported by the copies.
+    /// Returns the sold units on this shard that have not left. Units that never ship, such as
+    /// tickets, count for ever, because their use is never reported.
+    pub(crate) fn unshipped_here(&self, key: ItemRef) -> u64 {
+        let ships = self.items.get(&key).is_some_and(|item| item.ships());
+        let unshipped = self.buckets_of(key).map(|bucket| {
+            bucket.stock.sold().saturating_sub(if ships { bucket.shipped() } else { 0 })
+        });
+        unshipped.fold(0, u64::saturating_add)
+    }
+
+    /// Returns the units on this shard that prevent an item's deletion.
+    pub(crate) fn kept_here(&self, key: ItemRef) -> u64 {
+        let spares_sales = self.items.get(&key).is_some_and(|item| item.settings().spares_sales);
+        self.held_here(key).saturating_add(if spares_sales { self.unshipped_here(key) } else { 0 })
+    }
+
+    /// Returns [`Ledger::kept_here`], plus the units that the copies have last reported.
     pub(crate) fn held_known(&self, key: ItemRef) -> u64 {
         let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
         let reported = home.into_iter().flat_map(|home| &home.copies).map(|copy| copy.held);
-        reported.fold(self.held_here(key), u64::saturating_add)
+        reported.fold(self.kept_here(key), u64::saturating_add)
     }
 
     pub(crate) fn check_no_open_holds(&self, key: ItemRef) -> Checked<()> {

@@ -13,7 +13,7 @@ use crate::stock::{StockCounters, sum_of_quotas};
 use crate::validate::{Checked, infeasible, invalid, refuse, require};
 use crate::{
     BucketId, BucketPlacement, CopyView, ItemRef, ItemSettings, Ledger, Obstacle, Operation,
-    Refusal, RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
+    Refusal, RegionInfo, RegionOrdinal, RegionPlan, Rule, ShardId, validate,
 };
 
 /// The maximum number of regions, closed ones included. Keeps the item's record within a page.
@@ -96,6 +96,18 @@ impl Ledger {
             self.add_bucket(bucket);
         }
         self.mark_pool(key);
+    }
+
+    /// Returns whether each of these regions has one bucket, on this shard.
+    pub(crate) fn are_local(&self, regions: &[NewRegion]) -> bool {
+        regions.iter().all(|new| new.shards == [self.context.shard])
+    }
+
+    /// Marks the settings of a shop's item whose regions are local, unless they have a choice.
+    pub(crate) fn default_to_local(&self, settings: &mut ItemSettings) {
+        if self.keeps_tenants_whole() && self.follows(Rule::RegionsAreLocalByDefault) {
+            settings.local_regions.get_or_insert(true);
+        }
     }
 
     /// Refuses a bucket on another shard, if the settings keep all regions on the home shard.

@@ -104,6 +104,11 @@ impl Ledger {
         Some(false)
     }
 
+    /// Returns whether an item has a pause that a recovery may have set.
+    pub(crate) fn is_paused_by_recovery(&self, item: &StoredItem) -> bool {
+        self.is_recovered() && item.has_first_pause()
+    }
+
     /// Returns whether the recovery's pause lasts on a tenant, and none of its items is on sale.
     pub fn is_tenant_still_shut(&self, tenant: &str) -> bool {
         let items = self.names.of_tenant(tenant, Bound::Unbounded);

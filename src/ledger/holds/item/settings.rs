@@ -34,7 +34,7 @@ pub struct ItemSettings {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub collapsed: bool,
     /// Whether every region has its one bucket on the home shard. A [`Define`] without it keeps the
-    /// item's value. False is not stored.
+    /// item's value. Without a value, a shop's new regions are local if they can be.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_regions: Option<bool>,
     /// Whether the item has several buckets and was counted (`shop/shelf/dormant.rs`). Only the
@@ -49,6 +49,14 @@ pub struct ItemSettings {
     /// [`Define`] without it keeps the item's value. Zero removes that, and is not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_period_ms: Option<u64>,
+    /// Whether a buyer may have the limit in each region. A [`Define`] without it keeps the item's
+    /// value. False is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit_per_region: Option<bool>,
+    /// Whether an unshipped sale prevents the deletion that is under way. Only the ledger sets it,
+    /// and a [`Define`] keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub spares_sales: bool,
 }
 
 impl ItemSettings {
@@ -74,6 +82,22 @@ impl StoredItem {
 }
 
 impl Ledger {
+    /// Changes the settings of an item at home. Its copies follow with its next revision.
+    pub(crate) fn change_settings(&mut self, key: ItemRef, change: impl FnOnce(&mut ItemSettings)) {
+        let Some(item) = self.touch_item(key) else { return };
+        let mut definition = item.record.definition.to_definition();
+        change(&mut definition.settings);
+        self.redefine(key, &definition);
+    }
+
+    /// As [`Ledger::change_settings`], in a revision of its own.
+    pub(crate) fn revise_settings(&mut self, key: ItemRef, change: impl FnOnce(&mut ItemSettings)) {
+        if let Some(item) = self.touch_item(key) {
+            item.revise_copies();
+        }
+        self.change_settings(key, change);
+    }
+
     /// Checks the settings of a new or changed item that has `buckets` buckets.
     pub(crate) fn check_settings(
         &self,
@@ -94,6 +118,8 @@ impl Ledger {
             shares_shelf: _,
             closed_in_pause: _,
             limit_period_ms,
+            limit_per_region: _,
+            spares_sales: _,
         } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;

@@ -221,6 +221,12 @@ impl ItemSettings {
     pub fn parts(&self) -> &[BundlePart] {
         self.includes.as_deref().unwrap_or_default()
     }
+
+    /// Returns whether the item includes exactly these parts, in any sequence.
+    pub(crate) fn has_parts(&self, parts: &[BundlePart]) -> bool {
+        let own = self.parts();
+        own.len() == parts.len() && own.iter().all(|part| parts.contains(part))
+    }
 }
 
 impl StoredItem {
@@ -228,34 +234,37 @@ impl StoredItem {
     pub(crate) fn is_bundle(&self) -> bool {
         self.settings().includes.is_some()
     }
+}
 
-    /// Refuses a new placement on a bundle, unless it was expanded from the present `includes`,
-    /// and a part on an item that cannot be one.
-    #[inline]
-    pub(crate) fn check_expanded(&self, place: PlaceRef<'_>, bucket: &Bucket) -> Checked<()> {
-        let role = place.options.bundle.as_deref();
-        if role.is_none() && !self.is_bundle() {
-            return Ok(());
-        }
-        let includes = self.settings().parts();
-        let expanded_from = match role {
-            None => None,
-            Some(BundleRole::Cart { includes, .. }) => *includes,
-            Some(BundleRole::Line { includes, .. }) => Some(*includes),
-            Some(BundleRole::Part) => {
-                require(includes.is_empty(), "item", "is a bundle, so it cannot be a part")?;
-                let rule = "has sections, so it cannot be a part of a bundle";
-                return require(bucket.hall.is_none(), "item", rule);
-            }
-        };
-        require(place.buyer.is_some(), "buyer", "is required, because the item is a bundle")?;
-        require(place.options.wait_ms.is_none(), "wait_ms", "cannot be used on a bundle")?;
-        let is_current = expanded_from == fingerprint(includes);
-        if is_current && place.options.cart.is_some() {
-            return Ok(());
-        }
-        refuse(Refusal::Unexpanded { includes: includes.to_vec() })
+/// Refuses a new placement on a bundle, unless it was expanded from `includes`,
+/// and a part on an item that cannot be one.
+#[inline]
+pub(crate) fn check_expanded(
+    place: PlaceRef<'_>,
+    includes: &[BundlePart],
+    bucket: &Bucket,
+) -> Checked<()> {
+    let role = place.options.bundle.as_deref();
+    if role.is_none() && includes.is_empty() {
+        return Ok(());
     }
+    let expanded_from = match role {
+        None => None,
+        Some(BundleRole::Cart { includes, .. }) => *includes,
+        Some(BundleRole::Line { includes, .. }) => Some(*includes),
+        Some(BundleRole::Part) => {
+            require(includes.is_empty(), "item", "is a bundle, so it cannot be a part")?;
+            let rule = "has sections, so it cannot be a part of a bundle";
+            return require(bucket.hall.is_none(), "item", rule);
+        }
+    };
+    require(place.buyer.is_some(), "buyer", "is required, because the item is a bundle")?;
+    require(place.options.wait_ms.is_none(), "wait_ms", "cannot be used on a bundle")?;
+    let is_current = expanded_from == fingerprint(includes);
+    if is_current && place.options.cart.is_some() {
+        return Ok(());
+    }
+    refuse(Refusal::Unexpanded { includes: includes.to_vec() })
 }
 
 impl BundleRole {
@@ -338,9 +347,7 @@ impl Ledger {
         if !item.is_bundle() || !self.follows(Rule::SoldBundlesGuardTheirParts) {
             return false;
         }
-        let old = item.settings().parts();
-        let new = define.definition.settings.parts();
-        let has_same_parts = old.len() == new.len() && old.iter().all(|part| new.contains(part));
+        let has_same_parts = item.settings().has_parts(define.definition.settings.parts());
         // The home shard does not know the holds of the other shards.
         !has_same_parts && (self.has_taken_units(key) || !self.has_all_buckets(item))
     }

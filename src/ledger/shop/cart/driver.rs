@@ -475,6 +475,15 @@ impl<'a> CartDriver<'a> {
             return None;
         }
         if let Answer::Refused(Refusal::Renewable { hold }) = answer {
+            // A renewal must repeat its first request, so it has no choice left to make.
+            if self
+                .survey
+                .refused
+                .take_if(|(_, why)| matches!(why, Refusal::Undecided(_)))
+                .is_some()
+            {
+                return None;
+            }
             return self.not_renewed(hold);
         }
         if let Answer::Refused(refusal) = answer {

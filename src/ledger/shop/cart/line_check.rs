@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use super::{BundlePart, check_expanded};
 use crate::holds::hold::grant::{KeyLocation, LocatedKey};
 use crate::holds::hold::paid::check_paused;
 use crate::holds::hold::transitions::HoldRef;
@@ -19,7 +20,8 @@ use crate::{BucketRef, Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal, Rule}
 /// A line that needs units.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum LineClaim<'a> {
-    New(PlaceRef<'a>),
+    /// Has the parts of the bundle that the line takes over, if its item now includes others.
+    New(PlaceRef<'a>, Option<&'a [BundlePart]>),
     /// Takes its own units again.
     Expired(&'a HoldRef<'a>),
 }
@@ -27,14 +29,14 @@ pub(crate) enum LineClaim<'a> {
 impl<'a> LineClaim<'a> {
     fn buyer(self) -> Option<&'a str> {
         match self {
-            LineClaim::New(place) => place.buyer,
+            LineClaim::New(place, _) => place.buyer,
             LineClaim::Expired(hold) => hold.record.buyer,
         }
     }
 
     fn quantity(self) -> u64 {
         match self {
-            LineClaim::New(place) => place.quantity,
+            LineClaim::New(place, _) => place.quantity,
             LineClaim::Expired(hold) => hold.record.quantity,
         }
     }
@@ -48,16 +50,19 @@ pub(crate) enum Exemptions {
     RecordedSale,
 }
 
-/// The units that earlier lines of the same command take from a line's bucket.
+/// The units that a command takes and gives back before one of its lines.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EarlierUnits {
     pub(crate) of_bucket: u64,
-    /// The units for the line's region, which are fewer than `of_bucket` only after a collapse.
-    pub(crate) of_region: u64,
+    /// The units that count against the same limit as the line: those of its region, or of all.
+    pub(crate) of_limit: u64,
+    /// The units by which the predecessor frees that limit, if it covers all regions of a pool.
+    pub(crate) freed_in_pool: u64,
 }
 
 impl EarlierUnits {
-    pub(crate) const NONE: EarlierUnits = EarlierUnits { of_bucket: 0, of_region: 0 };
+    pub(crate) const NONE: EarlierUnits =
+        EarlierUnits { of_bucket: 0, of_limit: 0, freed_in_pool: 0 };
 }
 
 /// The share of one bucket in what a predecessor gives back.
@@ -108,12 +113,13 @@ impl Ledger {
         let mut exchange = None;
         match line {
             LineClaim::Expired(hold) => found = (hold.location, hold.item, hold.bucket),
-            LineClaim::New(place) => {
+            LineClaim::New(place, bought_parts) => {
                 validate::quantity("quantity", place.quantity)?;
                 validate::reference("reference", place.reference)?;
                 found = self.locate_placement(self.hashes(place.buyer, place.key), place)?;
                 let (_, item, bucket) = found;
-                item.check_expanded(place, bucket)?;
+                self.check_region_is_named(place, item)?;
+                check_expanded(place, bought_parts.unwrap_or(item.settings().parts()), bucket)?;
                 if let Some(credit) = credit {
                     exchange = bucket.units_of_line(place, &credit.seats)?;
                 }
@@ -142,14 +148,18 @@ impl Ledger {
         let mut plan = PlacePlan::new(location, demand);
         match (line, exchange) {
             (_, Some(seats)) => plan.parts = seats.into_parts(bucket, now)?,
-            (LineClaim::New(place), None) => plan.take(self.choose_units(place, bucket)?),
+            (LineClaim::New(place, _), None) => plan.take(self.choose_units(place, bucket)?),
             (LineClaim::Expired(hold), None) => {
                 plan.parts = hold.sell_units(quantity, None, now)?.unwrap_or_default();
             }
         }
         let limit = if is_exempt { None } else { item.rules.limit };
-        let freed = limit.map_or(0, |limit| given.freed(location, limit));
-        let counted = earlier.of_region.saturating_add(quantity).saturating_sub(freed);
+        let freed = match limit {
+            Some(_) if self.has_one_limit(location) => earlier.freed_in_pool,
+            Some(limit) => given.freed(location, limit),
+            None => 0,
+        };
+        let counted = earlier.of_limit.saturating_add(quantity).saturating_sub(freed);
         self.check_allowance(location, bucket, line.buyer(), limit, counted)?;
         let planned = |key| {
             if key == bucket.key {
@@ -161,7 +171,7 @@ impl Ledger {
             }
         };
         plan.demand.free = self.check_line_stock(found, &planned, exemptions)?;
-        if let LineClaim::New(place) = line
+        if let LineClaim::New(place, _) = line
             && let Some(role) = &place.options.cart
         {
             self.plan_cart_role(place, role, item, &mut plan)?;

@@ -254,8 +254,9 @@ impl Ledger {
     ) -> Checked<PlacePlan> {
         let earlier = self.earlier_units(cart, line, at);
         let elsewhere = |bucket| cart.planned_in(bucket);
+        let bought_parts = cart.bought_parts_of(at.item_ref());
         let check = |earlier| {
-            let claim = LineClaim::New(line);
+            let claim = LineClaim::New(line, bought_parts);
             cart.check_apart(self.check_line(claim, earlier, credit, &elsewhere, exemptions)?)
         };
         if earlier.of_bucket == 0 || credit.is_some() || exemptions != Exemptions::None {
@@ -263,7 +264,8 @@ impl Ledger {
         }
         // The line's own shortage comes before the limit of both, so that `from` passes over it.
         let (_, item, bucket) = self.locate_placement(self.hashes(line.buyer, line.key), line)?;
-        let mut checked = check(EarlierUnits::NONE).and_then(|_| check(earlier));
+        let alone = EarlierUnits { freed_in_pool: earlier.freed_in_pool, ..EarlierUnits::NONE };
+        let mut checked = check(alone).and_then(|_| check(earlier));
         if let Err(answer) = &mut checked
             && let Answer::Refused(why) = &mut **answer
         {
@@ -272,7 +274,7 @@ impl Ledger {
         checked
     }
 
-    /// Returns the units that a cart's plan takes so far from the bucket `at` of its next line.
+    /// Returns the effect of a cart's plan so far on its next line, whose bucket is `at`.
     #[inline]
     fn earlier_units(&self, cart: &PlacePlan, line: PlaceRef<'_>, at: BucketRef) -> EarlierUnits {
         // Most lines are alone in their bucket, and need not look up their region.
@@ -280,13 +282,23 @@ impl Ledger {
             let (_, item) = self.named(line.name)?;
             Some(item.region(line.region)?.ordinal)
         };
+        let item = at.item_ref();
         let mut earlier = EarlierUnits::NONE;
-        for plan in cart.with_lines().filter(|plan| plan.location.bucket == at) {
-            earlier.of_bucket = earlier.of_bucket.saturating_add(plan.demand.quantity);
-            if Some(plan.location.region) == region_of_line() {
-                earlier.of_region = earlier.of_region.saturating_add(plan.demand.quantity);
+        for PlacePlan { location, demand, .. } in cart.with_lines() {
+            if location.item != item {
+                continue;
+            }
+            let is_same_bucket = location.bucket == at;
+            if is_same_bucket {
+                earlier.of_bucket = earlier.of_bucket.saturating_add(demand.quantity);
+            }
+            if self.has_one_limit(*location)
+                || (is_same_bucket && Some(location.region) == region_of_line())
+            {
+                earlier.of_limit = earlier.of_limit.saturating_add(demand.quantity);
             }
         }
+        earlier.freed_in_pool = cart.handover.as_ref().map_or(0, |old| old.allowance_of(item));
         earlier
     }
 
@@ -299,7 +311,7 @@ impl Ledger {
         bucket: &Bucket,
     ) {
         if let Refusal::BuyerLimit { held, .. } = why {
-            *held = held.saturating_add(earlier.of_region);
+            *held = held.saturating_add(earlier.of_limit);
         } else if let Refusal::InsufficientStock { available } = why {
             *available = available.saturating_sub(earlier.of_bucket);
             if *available == 0 && item.record.layout.len() == 1 {

@@ -10,6 +10,8 @@
 //! | a sold hold, line or bundle, in `returns` | the units named, and the parts that come back |
 //! | the order's own lines, in a change (`change.rs`) | the same, for each return |
 //!
+//! The lines of an exchanged bundle's item get the parts that it was bought with.
+//!
 //! The credited units come back within the command, whatever the entry's budget, so no waiting list
 //! sees them.
 
@@ -21,11 +23,11 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::line_check::BucketCredit;
-use crate::shop::cart::{BundleLine, LinePart, ReturnTotals};
+use crate::shop::cart::{BundleLine, BundlePart, LinePart, ReturnTotals};
 use crate::validate::{Checked, invalid, refuse, require};
 use crate::{
-    Answer, BucketRef, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, RecordAddress, Refusal,
-    ReturnedUnits, Rule,
+    Answer, BucketRef, HoldId, ItemRef, Ledger, NameRef, PlacePlan, PlaceRef, RecordAddress,
+    Refusal, ReturnedUnits, Rule,
 };
 
 const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
@@ -50,6 +52,8 @@ pub(crate) struct OrderHandover {
     pub(crate) reference: Option<String>,
     /// Present if the predecessor is live.
     pub(crate) life: Option<InheritedLife>,
+    /// An exchanged bundle's item and parts, if that item now includes others.
+    bought_parts: Option<(ItemRef, Vec<BundlePart>)>,
 }
 
 impl InheritedLife {
@@ -86,6 +90,13 @@ impl OrderHandover {
         self.credits.get(&bucket)
     }
 
+    /// Returns the units that stop counting against the buyer's limit, in all regions of an item.
+    pub(crate) fn allowance_of(&self, item: ItemRef) -> u64 {
+        let credits = self.credits.range(first_bucket(item)..);
+        let own = credits.take_while(|(bucket, _)| bucket.item_ref() == item);
+        own.flat_map(|(_, credit)| credit.allowance.values()).copied().fold(0, u64::saturating_add)
+    }
+
     /// Credits bucket 0 with a dormant line's share of the buyer's limit.
     pub(super) fn add_dormant(&mut self, line: HoldId, units: u64) {
         let credit = self.credits.entry(first_bucket(line.item_ref())).or_default();
@@ -99,9 +110,28 @@ impl PlacePlan {
         self.handover.as_ref()?.credit_in(bucket)
     }
 
+    /// Returns the parts that the lines of an item must have in place of its `includes`.
+    pub(crate) fn bought_parts_of(&self, item: ItemRef) -> Option<&[BundlePart]> {
+        let (bundle, parts) = self.handover.as_ref()?.bought_parts.as_ref()?;
+        (*bundle == item).then_some(parts)
+    }
+
     pub(crate) fn inherited_life(&self) -> Option<InheritedLife> {
         self.handover.as_ref()?.life
     }
+}
+
+/// Refuses further units of a bundle whose parts have changed. They would get its former parts.
+fn check_only_exchanged_units(
+    order: PlaceRef<'_>,
+    bundle: &HoldRef<'_>,
+    returned: &ReturnedUnits,
+) -> Checked<()> {
+    let lines = order.whole_lines().iter().filter(|line| line.item == bundle.item.record.name.item);
+    let units = lines.map(|line| line.quantity).fold(0, u64::saturating_add);
+    let rule = "must have no more units of this bundle than `returns`, because those keep the parts \
+                that it no longer includes. Put further units into an order of their own";
+    require(units <= returned.quantity || order.options.paid, "lines", rule)
 }
 
 impl Ledger {
@@ -235,6 +265,10 @@ impl Ledger {
             return refuse(Refusal::PartOfBundle { cart });
         }
         let succession = self.plan_return_half(old, returned)?;
+        if let Some(parts) = self.former_parts(old) {
+            check_only_exchanged_units(order, old, returned)?;
+            handover.bought_parts = Some((old.location.item, parts));
+        }
 
         let back = ReturnTotals::of(returned.quantity, returned.write_off);
         let credit = handover.add(old, back, order.buyer);
@@ -252,6 +286,27 @@ impl Ledger {
             handover.add(&part, back, order.buyer);
         }
         Ok(succession)
+    }
+
+    /// Returns the parts that a sold bundle was bought with, unless its item still includes just
+    /// those. A deleted part is left out.
+    fn former_parts(&self, bundle: &HoldRef<'_>) -> Option<Vec<BundlePart>> {
+        if !bundle.record.has_bundle_parts() || !self.follows(Rule::ExchangeKeepsParts) {
+            return None;
+        }
+        let parts = self.view_of(bundle).bundle_parts().into_iter().filter_map(|part| {
+            let name = &self.live_item(part.site.bucket.item_ref())?.record.name;
+            Some(BundlePart { item: name.item.clone(), quantity: part.each })
+        });
+        let parts = Vec::from_iter(parts);
+        (!bundle.item.settings().has_parts(&parts)).then_some(parts)
+    }
+
+    /// Returns the parts for the lines of `item` in an exchange that returns `sale`, if they differ
+    /// from that item's `includes`.
+    pub fn parts_for_exchange(&self, sale: &HoldId, item: NameRef<'_>) -> Option<Vec<BundlePart>> {
+        let sale = self.hold(sale, item.tenant).ok()?;
+        self.former_parts(&sale).filter(|_| sale.item.record.name.item == item.item)
     }
 
     /// Returns the local parts of a bundle, each with the units that it will give back when the

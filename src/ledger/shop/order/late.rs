@@ -15,7 +15,7 @@ use crate::shop::cart::line_check::{EarlierUnits, Exemptions, LineClaim};
 use crate::shop::cart::{CartPart, LinePart};
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::Checked;
-use crate::{Answer, BucketRef, Confirm, Ledger, RecordAddress, RegionOrdinal};
+use crate::{Answer, BucketRef, Confirm, ItemRef, Ledger, RecordAddress, RegionOrdinal};
 
 /// The plan of a late confirm for the order's lines.
 #[derive(Default)]
@@ -55,8 +55,7 @@ impl Ledger {
     pub(crate) fn plan_late_lines(&self, order: OrderRef<'_>) -> Checked<LateLines> {
         let Some(lines) = self.unchanged_lines(order) else { return self.ended(order.head) };
         let mut late = LateLines::default();
-        // The buyer's limit counts by region, and a collapsed item's bucket serves several.
-        let mut units_by_region = BTreeMap::<(BucketRef, RegionOrdinal), u64>::new();
+        let mut units_by_limit = BTreeMap::<(ItemRef, RegionOrdinal), u64>::new();
         for (number, line) in lines.iter().enumerate() {
             if line.record.status != RecordStatus::Expired {
                 late.lines.push(LateLine { at: line.address(), seats: None, pooled_units: 0 });
@@ -65,13 +64,15 @@ impl Ledger {
             let bucket = line.bucket.key;
             let taken = |bucket| late.units.get(&bucket).copied().unwrap_or(0);
             let elsewhere = |bucket| PlannedUnits { taken: taken(bucket), given_back: 0 };
-            let of_region = units_by_region.entry((bucket, line.location.region)).or_default();
-            let earlier = EarlierUnits { of_bucket: taken(bucket), of_region: *of_region };
+            let limit = (line.location.item, self.region_of_limit(line.location));
+            let of_limit = units_by_limit.entry(limit).or_default();
+            let earlier =
+                EarlierUnits { of_bucket: taken(bucket), of_limit: *of_limit, freed_in_pool: 0 };
             let plan = self
                 .check_line(LineClaim::Expired(line), earlier, None, &elsewhere, Exemptions::None)
                 .map_err(|answer| answer.of_line(number, &line.item.record.name.item))?;
             late.units.insert(bucket, earlier.of_bucket.saturating_add(line.record.quantity));
-            *of_region = of_region.saturating_add(line.record.quantity);
+            *of_limit = of_limit.saturating_add(line.record.quantity);
 
             let has_seats = !plan.parts.borrowed().is_empty();
             let seats = has_seats.then_some(plan.parts);

@@ -7,19 +7,20 @@
 //! A `unit_count` keeps a cancelled unit from leaving. It must equal the *shippable* units of the
 //! covered lines: those that are sold, or have come back in a parcel. Only a cancellation lowers
 //! that sum; neither a shipment nor the parcel's return changes it. So a stale count never matches
-//! again, and the repeat of a shipment always does.
+//! again, and the repeat of a shipment always does. Without the counts, only an order ships that is
+//! unchanged since its payment.
 
 use serde::{Deserialize, Serialize};
 
-use super::distant::DistantLines;
 use super::typed::{LineRecord, OrderRef, OrderedLine};
 use crate::holds::hold::replace::Successor;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::shelf::departure::LeavingUnits;
 use crate::shop::shelf::shipments::Shipped;
 use crate::validate::{Checked, answer_now, invalid, refuse};
-use crate::{Answer, HoldView, Ledger, RecordAddress, Refusal, Ship, ShipPlan};
+use crate::{Answer, Choice, HoldView, Ledger, RecordAddress, Refusal, Ship, ShipPlan};
 
 /// A shipment reads no further exchange once it has this many of their lines.
 const EXCHANGED_LINES_MAX: usize = 100;
@@ -77,6 +78,16 @@ impl OrderRef<'_> {
         }
         Ok(all)
     }
+
+    /// Returns whether the `covered` lines have changed in a way that the shipment does not compare.
+    fn lacks_counts(self, ship: &Ship, covered: &[OrderedLine<'_>]) -> bool {
+        if ship.unit_count.is_some() {
+            return false;
+        }
+        let mut lines = covered.iter().flat_map(OrderedLine::holds);
+        lines.any(|line| line.record.has_cancelled_goods())
+            || (ship.line_count.is_none() && awaits_shipment(covered, self.placed_lines()))
+    }
 }
 
 /// Returns whether a line from the number `first` on has units to ship.
@@ -94,6 +105,20 @@ fn lines_below<'l, 'a>(lines: &'l [OrderedLine<'a>], count: usize) -> &'l [Order
 fn units_to_pack(lines: &[OrderedLine<'_>]) -> u64 {
     let shipping = lines.iter().flat_map(OrderedLine::holds).filter(|line| line.record.ships());
     shipping.map(|line| line.record.shippable()).fold(0, u64::saturating_add)
+}
+
+/// Iterates over those of a line and its parts that have units to ship, each with its new total.
+fn raised_totals<'l, 'a>(
+    line: &'l OrderedLine<'a>,
+) -> impl Iterator<Item = (&'l LineRecord<'a>, u64)> {
+    // Shipments are running totals, which include the units that have come back.
+    let own = &line.own.record;
+    let units = own.sold.saturating_add(own.parcel_totals().units());
+    let parts = line.parts.iter().map(move |part| (&part.line, units.saturating_mul(part.each)));
+    std::iter::once((&line.own, units))
+        .chain(parts)
+        .map(|(line, units)| (line, units.min(line.record.shippable())))
+        .filter(|(line, total)| line.record.ships() && *total > line.record.shipped())
 }
 
 /// Returns whether a line, a part or a hold in `exchanged` has units that were not cancelled.
@@ -155,8 +180,23 @@ impl Ledger {
         let leaves_lines = has_later_lines || exchanged.iter().any(HoldRecord::awaits_shipment);
         let mut plan = OrderShipment { records: Vec::new(), head: None, leaves_lines };
         let mut distant = order.distant();
-        for line in covered {
-            self.plan_line_shipment(line, &mut plan, &mut distant);
+        let mut leaving = Vec::new();
+        let mut has_new_units = false;
+        for (line, total) in covered.iter().flat_map(raised_totals) {
+            has_new_units = true;
+            match line.local(self) {
+                Some(sale) => {
+                    plan.records.push(self.plan_shipment(&sale, total));
+                    let units = total.saturating_sub(sale.record.shipped());
+                    leaving.push(LeavingUnits { sale, units });
+                }
+                // The head will deliver the total.
+                None => distant.raise(line.number, |totals| totals.shipped = total),
+            }
+        }
+        if has_new_units {
+            let missing_count = order.lacks_counts(ship, covered).then_some(Choice::Counts);
+            self.check_departure(ship, head, &leaving, missing_count)?;
         }
 
         let shipped_after = count.max(shipped_before);
@@ -178,41 +218,6 @@ impl Ledger {
             return answer_now(Answer::Hold { hold, replayed: true });
         }
         Ok(plan)
-    }
-
-    /// Plans the shipment of a line and its parts.
-    fn plan_line_shipment(
-        &self,
-        line: &OrderedLine<'_>,
-        plan: &mut OrderShipment,
-        distant: &mut DistantLines,
-    ) {
-        // Shipments are running totals, which include the units that have come back.
-        let own = &line.own.record;
-        let units = own.sold.saturating_add(own.parcel_totals().units());
-        self.plan_shipped_total(&line.own, units, plan, distant);
-        for part in &line.parts {
-            self.plan_shipped_total(&part.line, units.saturating_mul(part.each), plan, distant);
-        }
-    }
-
-    /// Raises the shipped total of a line or part to `units`, as far as it has them. A local one
-    /// gets into `plan`, and a distant one into the totals that the head will deliver.
-    fn plan_shipped_total(
-        &self,
-        line: &LineRecord<'_>,
-        units: u64,
-        plan: &mut OrderShipment,
-        distant: &mut DistantLines,
-    ) {
-        let total = units.min(line.record.shippable());
-        if !line.record.ships() || total <= line.record.shipped() {
-            return;
-        }
-        match line.local(self) {
-            Some(hold) => plan.records.push(self.plan_shipment(&hold, total)),
-            None => distant.raise(line.number, |totals| totals.shipped = total),
-        }
     }
 
     /// Returns the holds that the same buyer has got in exchange for these lines, and in exchange

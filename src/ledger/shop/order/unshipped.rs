@@ -1,4 +1,4 @@
-//! Lists the orders that have units to ship, oldest first.
+//! Lists the orders that have units to ship, oldest first, and counts the other such sales.
 //!
 //! The index is derived from the records, is never stored, and decides no entry.
 //!
@@ -26,8 +26,10 @@ use crate::{
 pub(crate) struct ShippingIndex {
     /// The orders to ship of each book.
     orders: BTreeMap<BucketRef, BlockSet<OrderPosition>>,
-    /// The orders to judge. Other holds get here too, and are skipped then.
+    /// The orders to judge. The carts of lines get here too, and are skipped then.
     noted: Vec<NotedOrder>,
+    /// The number of records with units to ship that are no lines, for each bucket that has some.
+    unlisted: BTreeMap<BucketRef, u64>,
 }
 
 /// An order to judge. Notes sort by their order, and then by their change.
@@ -51,15 +53,28 @@ enum ShippingChange {
 impl ShippingIndex {
     /// Notes a record whose [`HoldRecord::awaits_shipment`] has changed.
     #[inline]
-    pub(crate) fn note(&mut self, at: RecordAddress, record: &HoldRecord<'_>, has_begun: bool) {
+    pub(crate) fn note(
+        &mut self,
+        at: RecordAddress,
+        record: &HoldRecord<'_>,
+        is_book: bool,
+        has_begun: bool,
+    ) {
         let (head, began) = match record.parts.get() {
             Some(LinePart { cart, .. }) => (cart.address(), ShippingChange::LineBegan),
-            // A record without parts is a single hold.
-            None if record.parts.is_empty() => return,
-            None => (at, ShippingChange::HeadBegan),
+            None if is_book => (at, ShippingChange::HeadBegan),
+            None => return self.count_unlisted(at.bucket, has_begun),
         };
         let change = if has_begun { began } else { ShippingChange::Ceased };
         self.noted.push(NotedOrder { head, change });
+    }
+
+    fn count_unlisted(&mut self, bucket: BucketRef, has_begun: bool) {
+        let count = self.unlisted.entry(bucket).or_default();
+        *count = if has_begun { count.saturating_add(1) } else { count.saturating_sub(1) };
+        if *count == 0 {
+            self.unlisted.remove(&bucket);
+        }
     }
 
     /// Notes an order whose distant lines have changed, so that all its lines are read again.
@@ -172,6 +187,17 @@ impl Ledger {
     fn order_awaits_shipment(&self, at: RecordAddress) -> bool {
         let Some(head) = &self.head_at(at) else { return false };
         OrderRef { head }.awaits_shipment(self)
+    }
+
+    /// Returns the number of a tenant's single holds on this shard that have units to ship. A cart
+    /// counts by its own units.
+    pub fn unshipped_holds(&self, tenant: &str) -> u64 {
+        let ships_for_tenant = |bucket: &BucketRef| {
+            let item = self.live_item(bucket.item_ref());
+            item.is_some_and(|item| item.ships() && item.record.name.tenant == tenant)
+        };
+        let counts = self.context.shipping.unlisted.iter();
+        counts.filter(|(bucket, _)| ships_for_tenant(bucket)).map(|(_, count)| count).sum()
     }
 
     /// Returns up to `limit` of a tenant's orders to ship that are newer than `after`.

@@ -4,7 +4,8 @@ use crate::shop::cart::{BundlePart, CartOrder, LineRef, RECOVERY_NOTE};
 use crate::shop::history::{FetchedRows, KnownRecords, MissListener};
 use crate::shop::seats::UnitIds;
 use crate::{
-    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Receipt, Rule, ShardId,
+    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Place, Receipt, Rule,
+    ShardId,
 };
 
 /// Passes one shard's ledger to a function.
@@ -134,7 +135,11 @@ pub fn includes_of(ledgers: Shards<'_>, name: &ItemName) -> Vec<BundlePart> {
 
 /// Adds the parts of an order's bundles, as a node of the cluster would.
 pub fn add_parts(ledgers: Shards<'_>, order: &mut CartOrder) {
-    order.expand(|_, place| includes_of(ledgers, &place.name));
+    let exchanged = order.cart.options.returns.as_ref().map(|returned| returned.hold);
+    order.expand(|_, Place { name, .. }| {
+        let bought = |home: &Ledger| home.parts_for_exchange(&exchanged?, name.borrowed());
+        ledgers.at_home(name, bought).unwrap_or_else(|| includes_of(ledgers, name))
+    });
     // One upgraded shard suffices, as an idle one keeps old rules.
     let since = Rule::PartTakesRegionOfLine.since();
     if ledgers.any(|ledger| ledger.schema().max(ledger.rules_version()) >= since) {

@@ -25,6 +25,7 @@ mod claim_queue;
 pub(crate) mod claims;
 pub(crate) mod cover;
 mod deficit;
+pub(crate) mod departure;
 mod dormant;
 mod overdue;
 mod parcels;

@@ -495,7 +495,7 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         fields.ignore_unread();
         None
     };
-    let subject = command.as_ref().and_then(|command| Subject::read(command, &mut fields));
+    let subject = command.as_ref().and_then(Subject::of);
     Ok(ParsedOperation::Other(action, Box::new(finish(fields, has_key, command)?), subject))
 }
 

@@ -8,7 +8,7 @@ import { admittedShare, shortfall } from "./stock.js";
  *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
  *   regions: Record<string, {quota: number, floor?: number}>, layout: {buckets: unknown[]},
- *   collapsed?: boolean, limit_period_ms?: number,
+ *   collapsed?: boolean, limit_period_ms?: number, limit_per_region?: boolean,
  *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string}, ships?: boolean,
  *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
@@ -75,6 +75,7 @@ function rulesCard({ on_request, on_hand, shipped }, definition) {
     ["A hold lasts", duration(hold.ttl_ms)],
     ["Extensions", count(hold.max_extends)],
     ["Limit for each buyer", limit_per_buyer ? plural(limit_per_buyer, "unit") : "none"],
+    ["The limit counts", !!limit_per_buyer && !!definition.limit_per_region && "in each region"],
     ["A sale counts for", !!period_ms && duration(period_ms)],
     ["Sale opens", sale?.opens_at && clock(sale.opens_at)],
     ["Sale closes", sale?.closes_at && clock(sale.closes_at)],

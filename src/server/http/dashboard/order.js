@@ -4,8 +4,8 @@ import { linkTo, plural, show } from "./dom.js";
 import { isHoldId, readHold } from "./search.js";
 
 /**
- * @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string, omits_old_sales?: boolean}}
- *   OrderPage
+ * @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string, omits_old_sales?: boolean,
+ *   single_holds?: number}} OrderPage
  */
 
 export const ORDERS_SHOWN = 20;
@@ -37,10 +37,14 @@ export async function findOrdersToShip(cursor, isWanted) {
   /** @type {OrderPage | ReadError} */
   const page = await read("v1/orders", { unshipped: "true", limit: String(ORDERS_SHOWN), cursor });
   if (page instanceof ReadError) return page;
-  const { orders, next_cursor: next } = page;
+  const { orders, next_cursor: next, single_holds } = page;
   if (next && isWanted()) show("ship-pages", linkTo("ship", next, "Next page"), ...first);
   const found = plural(orders.length, cursor ? "further order" : "order");
-  return { holds: orders, remark: `${found} to ship${next ? " on this page" : ""}.` };
+  const sentences = [
+    `${found} to ship${next ? " on this page" : ""}.`,
+    single_holds && `Also to ship, and not listed: ${plural(single_holds, "paid single hold")}.`,
+  ];
+  return { holds: orders, remark: sentences.filter(Boolean).join(" ") };
 }
 
 /** @param {string} id */

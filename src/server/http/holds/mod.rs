@@ -270,7 +270,16 @@ pub(crate) fn transition_command(
             let line_count =
                 fields.integer("line_count", 1, ORDER_LINES_MAX as u8).map(usize::from);
             let unit_count = fields.integer("unit_count", 0, UNITS_MAX);
-            Command::Ship(Ship { hold, tenant, shipped, line_count, unit_count, carried: None })
+            Command::Ship(Ship {
+                hold,
+                tenant,
+                shipped,
+                line_count,
+                unit_count,
+                carried: None,
+                have_left: fields.flag("have_left"),
+                with_lines: fields.flag("lines"),
+            })
         }
         HoldAction::Change => orders::change::read(fields, hold, tenant, key),
         HoldAction::Place | HoldAction::Sale | HoldAction::Void => {
@@ -336,7 +345,7 @@ pub(crate) async fn transition(
     let mut fields = call.optional_fields()?;
     let hold = call.hold()?;
     let mut command = transition_command(action, &mut fields, hold, tenant, key);
-    let mut subject = Subject::read(&command, &mut fields);
+    let mut subject = Subject::of(&command);
     fields.finish()?;
     orders::change::admit(state, call, &mut command, subject.as_deref_mut())?;
     let mut reply = state.submit(call, command).await?;
@@ -389,7 +398,7 @@ pub(crate) fn ship_doc() -> RouteDoc {
         .returns::<HoldBody>(200, "The order, line or hold as it is now.")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
-        .or(&[HOLD_WAITING, ORDER_CHANGED])
+        .or(&[HOLD_WAITING, ORDER_CHANGED, CHOICE_REQUIRED])
 }
 
 fn transition_doc<B: ToSchema>(summary: &'static str) -> RouteDoc {

@@ -204,13 +204,15 @@ pub(crate) struct ShipRequest {
     /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
     lines: Option<bool>,
     /// The `line_count` that an order had when it was packed; later lines stay.
-    /// Required for lines that were added after a shipment.
+    /// Both counts are required if the order has changed since its payment.
     #[schema(minimum = 1, maximum = 100)]
     line_count: Option<u8>,
     /// The `unit_count` that the order had then. If units were cancelled since, the
     /// answer is `409 order-changed`. Needs `line_count`.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     unit_count: Option<u64>,
+    /// True if the units have left although the shelf lacks them. `shipped` says so too.
+    have_left: Option<bool>,
 }
 
 /// Changes a paid order (`POST /v1/holds/{id}/change`). Needs an element in one of its lists,
@@ -306,13 +308,15 @@ macro_rules! operations {
                 /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
                 lines: Option<bool>,
                 /// The `line_count` that an order had when it was packed; later lines stay.
-                /// Required for lines that were added after a shipment.
+                /// Both counts are required if the order has changed since its payment.
                 #[schema(minimum = 1, maximum = 100)]
                 line_count: Option<u8>,
                 /// The `unit_count` that the order had then. If units were cancelled since, the
                 /// answer is `409 order-changed`. Needs `line_count`.
                 #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
                 unit_count: Option<u64>,
+                /// True if the units have left although the shelf lacks them. `shipped` says so too.
+                have_left: Option<bool>,
             },
             /// Records a paid sale. Needs the scope `configure` too.
             Sale {

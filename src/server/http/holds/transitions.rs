@@ -9,7 +9,6 @@ use holdfast_ledger::{
 use super::shortage;
 use super::{HoldAction, HoldResult};
 use crate::http::problem::{HttpError, Origin, holds, map_answer, orders};
-use crate::http::request::fields::Fields;
 use crate::http::state::HttpState;
 use crate::routing::cause_of;
 use crate::runtime::Instant;
@@ -28,8 +27,7 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// Returns the subject of a command, and reads the fields that are not for the ledger.
-    pub(crate) fn read(command: &Command, fields: &mut Fields<'_>) -> Option<Box<Subject>> {
+    pub(crate) fn of(command: &Command) -> Option<Box<Subject>> {
         Some(Box::new(if let Command::Extend(extend) = command {
             Subject::Extend(extend.clone())
         } else if let Command::ChangeOrder(change) = command {
@@ -37,7 +35,7 @@ impl Subject {
         } else if let Command::Return(returned) = command {
             Subject::Return(returned.clone())
         } else if let Command::Ship(ship) = command {
-            let reach = match (fields.flag("lines"), ship.shipped) {
+            let reach = match (ship.with_lines, ship.shipped) {
                 (false, _) => ShipReach::Own,
                 (true, Some(_)) => ShipReach::Parts,
                 (true, None) => ShipReach::Whole,

@@ -36,8 +36,7 @@ pub(crate) struct ItemRequest {
     /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     #[schema(nullable = false)]
     hold: Option<HoldRules>,
-    /// How many units a buyer may have held and sold at once within a region. Each placement then
-    /// needs a `buyer`.
+    /// How many units a buyer may have held and sold at once. Each placement then needs a `buyer`.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     limit_per_buyer: Option<u64>,
     #[doc = "How long a sale counts against the limit, in ms from its placement. By default it \
@@ -70,13 +69,17 @@ pub(crate) struct ItemRequest {
              lines are on no pick list, an order's shipment skips them, and its return always \
              restocks them. Without it the item keeps its value."]
     ships: Option<bool>,
-    #[doc = "Keeps all regions on the item's home shard, also those that are added later. Each \
-             has one bucket. Their lines are then placed, edited and changed like those of any \
-             other item. Without it the item keeps its value."]
+    #[doc = "True keeps all regions on the item's home shard, each in one bucket. Their lines are \
+             then placed, edited and changed like those of any other item. That is the default for \
+             a shop's new regions of one bucket; false gives them leaders on other shards. Without \
+             it the item keeps its value."]
     local_regions: Option<bool>,
     #[doc = "True lets `includes` change while bundles are held or sold. Such bundles \
              keep their old parts, and take no units of the new ones."]
     sold_keep_parts: Option<bool>,
+    #[doc = "True gives a buyer `limit_per_buyer` in each region. A limit needs it if the regions \
+             are on several shards. Without it the item keeps its value."]
+    limit_per_region: Option<bool>,
 }
 
 /// An item.
@@ -98,13 +101,14 @@ pub(crate) struct ItemBody {
     /// Changes with every definition, total or state; also its `ETag`. From schema version 4 on, an
     /// item that is created again starts above the revisions of its predecessors.
     revision: u64,
-    /// The region for placements that name none.
+    /// The region for placements that name none. Unless it is the only one, or is called `default`,
+    /// each placement must name its region.
     default_region: String,
     /// The regions by name.
     regions: BTreeMap<String, RegionSpec>,
     /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     hold: HoldRules,
-    /// How many units a buyer may have held and sold at once within a region.
+    /// How many units a buyer may have held and sold at once.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     limit_per_buyer: Option<u64>,
@@ -147,7 +151,7 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     collapsed: bool,
-    /// True if all regions are kept on the item's home shard; otherwise absent.
+    /// True if all regions are kept on the item's home shard, and false if new ones leave it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     local_regions: Option<bool>,
@@ -168,6 +172,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     short: Option<u64>,
+    /// True if a buyer gets `limit_per_buyer` in each region; otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    limit_per_region: Option<bool>,
 }
 
 impl From<ItemView> for ItemBody {
@@ -195,6 +203,8 @@ impl From<ItemView> for ItemBody {
             shares_shelf: _,
             closed_in_pause: _,
             limit_period_ms,
+            limit_per_region,
+            spares_sales: _,
         } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
@@ -220,6 +230,7 @@ impl From<ItemView> for ItemBody {
             hold: rules_body(definition.rules),
             limit_per_buyer: definition.limit_per_buyer,
             limit_period_ms,
+            limit_per_region,
             sale,
             buyer_required: definition.buyer_required,
             draw: draw.map(|draw| DrawSource { source: draw.source }),

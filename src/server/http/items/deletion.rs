@@ -2,14 +2,16 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::{HoldSearch, HoldState, HoldView, ItemName, SearchPoint};
+use holdfast_ledger::{DeleteUnsold, HoldSearch, HoldState, HoldView, ItemName, SearchPoint};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{conditions, spread};
 use crate::http::holds::bodies::HoldBody;
 use crate::http::holds::search::catch_up;
+use crate::http::openapi::parameter::{one_of, query};
 use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::choices::CHOICE_REQUIRED;
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
@@ -37,7 +39,7 @@ pub(crate) struct DeletionBody {
 
 /// `DELETE /v1/items/{item}`
 pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    call.query(&[])?;
+    let erases_sales = call.query(&["erase_sales"])?.flag("erase_sales")?;
     call.optional_fields()?.finish()?;
     let name = call.item()?;
     let deadline = call.deadline()?;
@@ -50,7 +52,9 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let found = runtime::timeout((deadline.max(now) - now) / 4, survey).await;
     let (sales, more_sales) = found.ok().flatten().unwrap_or((Vec::new(), true));
     let steps = state.item_steps(call)?;
+    let can_spare_sales = state.node.schema() >= DeleteUnsold::SINCE;
     let (number, origin) = match if_revision {
+        _ if can_spare_sales && !erases_sales => steps.delete_unsold(name, if_revision).await?,
         Some(revision) => steps.delete_at_revision(name, revision).await?,
         None => steps.delete(name).await?,
     };
@@ -64,8 +68,12 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
 }
 
 pub(crate) fn delete_doc() -> RouteDoc {
+    let erase_sales = "True deletes the item although it has paid sales that have not shipped, or \
+                       that never ship.";
     RouteDoc::change("items", "Deletes an item that has no open holds")
         .conditional()
+        .with(query("erase_sales", one_of(&["true", "false"]), erase_sales))
+        .or(&[CHOICE_REQUIRED])
         .returns::<DeletionBody>(200, "Deleted.")
         .or(&[ProblemKind::StockCommitted, ProblemKind::Validation])
 }

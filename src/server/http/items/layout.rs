@@ -13,6 +13,7 @@ use utoipa::openapi::Required;
 
 use super::{conditions, operation, region_change, spread};
 use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::choices::CHOICE_REQUIRED;
 use crate::http::problem::refusals::refusal;
 use crate::http::problem::{BrokenRule, HttpError, Origin, Violations};
 use crate::http::request::HttpCall;
@@ -120,7 +121,7 @@ impl ItemLevels {
         Ok(())
     }
 
-    fn layout(&self) -> api::ItemLayout {
+    pub(super) fn layout(&self) -> api::ItemLayout {
         let item = &self.item;
         let mut regions: BTreeMap<String, api::RegionStock> = BTreeMap::new();
         for info in &item.region_list {
@@ -241,10 +242,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let name = item.name.clone();
     let location = operation::path(&item);
-    let (_, status) = spread::await_propagation(state, call, item).await?;
-    // The change is committed, so a failed read must not be reported as a refusal.
-    let current = ItemLevels::read(state, call, &name, Consistency::Leader).await;
-    let current = current.map_err(|_| HttpError::unknown())?;
+    let (_, propagation) = spread::await_propagation(state, call, item).await?;
+    let current = await_floors(state, call, &name).await?;
+    let status =
+        if current.layout().is_filling_floor() { StatusCode::ACCEPTED } else { propagation };
     let mut response = layout_response(status, &current);
     if status == StatusCode::ACCEPTED {
         response::set_location(&mut response, location);
@@ -252,13 +253,32 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+/// Reads an item's levels until no further stock can reach a floor, or the deadline is near.
+async fn await_floors(
+    state: &HttpState,
+    call: &HttpCall,
+    name: &ItemName,
+) -> Result<ItemLevels, HttpError> {
+    let steps = state.item_steps(call)?;
+    let read = || ItemLevels::read(state, call, name, Consistency::Leader);
+    // The change is committed, so a failed read must not be reported as a refusal.
+    let mut current = read().await.map_err(|_| HttpError::unknown())?;
+    while current.layout().is_filling_floor() && steps.pause().await.is_ok() {
+        let Ok(next) = read().await else { break };
+        current = next;
+    }
+    Ok(current)
+}
+
 pub(crate) fn put_doc() -> RouteDoc {
+    let running = "A shard lacks the change, or other regions can still buy the units of a floor. \
+                   `Location` names the operation.";
     RouteDoc::change("layout", "Changes quotas and floors, opens and closes regions")
         .conditional()
-        .or(&[UNITS_ARE_NAMED])
+        .or(&[UNITS_ARE_NAMED, CHOICE_REQUIRED])
         .body::<api::PutLayout>(Required::True)
         .returns_or_plans::<api::ItemLayout, api::LayoutPlan>()
-        .returns::<api::ItemLayout>(202, "Still propagating; `Location` names the operation.")
+        .returns::<api::ItemLayout>(202, running)
         .or(&[ProblemKind::PreconditionRequired, ProblemKind::StockCommitted])
 }
 

@@ -2,17 +2,22 @@
 //!
 //! An operation's id is the item number and the layout version. All its state is on the home shard,
 //! so it survives node failures and any node can report it. The home shard's leader resends the
-//! change until every shard has acknowledged it.
+//! change until every shard has acknowledged it. The operation also runs while stock is on its way
+//! to a floor.
 
 use holdfast_client::api;
 use holdfast_ledger::ItemView;
 
+use super::layout::ItemLevels;
 use super::spread;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, not_found};
 use crate::http::request::{HttpCall, percent_encode};
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
+use crate::shard::Consistency;
+
+const RUNNING: &str = "running";
 
 /// Splits an operation id into item number and layout version.
 fn parts_of(name: &str) -> Option<(u64, u64)> {
@@ -37,7 +42,15 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     if item.number.0 != number || item.config < version {
         return Err(unknown());
     }
-    response::ok(&progress(&item, operation, version))
+    let mut progress = progress(&item, operation, version);
+    let has_floor = item.region_list.iter().any(|region| region.floor > 0);
+    if has_floor && progress.steps.iter().all(|step| step.done) {
+        let levels = ItemLevels::read(state, call, &name, Consistency::Leader).await?;
+        if levels.layout().is_filling_floor() {
+            progress.state = RUNNING.to_owned();
+        }
+    }
+    response::ok(&progress)
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
@@ -59,7 +72,7 @@ fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {
         id,
         item: item.name.item.clone(),
         version,
-        state: if is_done { "done" } else { "running" }.to_owned(),
+        state: if is_done { "done" } else { RUNNING }.to_owned(),
         steps,
     }
 }

@@ -23,6 +23,8 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         shares_shelf: false,
         closed_in_pause: false,
         limit_period_ms: fields.integer("limit_period_ms", 0, SOLD_RETENTION_MS_MAX).or(no_period),
+        limit_per_region: fields.boolean("limit_per_region"),
+        spares_sales: false,
     }
 }
 

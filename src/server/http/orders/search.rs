@@ -50,6 +50,11 @@ pub(crate) struct OrderPage {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     omits_old_sales: bool,
+    #[doc = "With `unshipped`: the number of paid single holds and carts that have units to ship \
+             too, if there are any. `/v1/holds?unshipped=true` lists them."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    single_holds: Option<u64>,
 }
 
 /// The orders that a call asks for.
@@ -137,7 +142,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
             break;
         }
     }
+    let is_pick_list = matches!(filter, OrderFilter::Unshipped);
+    let single_holds = is_pick_list.then(|| state.gateway.unshipped_holds(tenant));
     let page = OrderPage {
+        single_holds: single_holds.filter(|count| *count > 0),
         orders: bodies_of(state, call, page),
         next_cursor: from.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence)),
         omits_old_sales: filter.omits_old_sales() && state.gateway.has_old_orders(tenant),

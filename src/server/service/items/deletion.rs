@@ -1,8 +1,8 @@
 //! Deletes an item. A spread item is first paused on all its shards.
 
 use holdfast_ledger::{
-    Answer, Command, Delete, DeleteAtRevision, ItemName, ItemNumber, ItemView, Query, Refusal,
-    Retire,
+    Answer, Choice, Command, Delete, DeleteAtRevision, DeleteUnsold, Found, ItemName, ItemNumber,
+    ItemView, Query, Refusal, Retire,
 };
 
 use super::{ItemError, ItemSteps};
@@ -16,6 +16,42 @@ impl ItemSteps<'_> {
         revision: u64,
     ) -> Result<(ItemNumber, Origin), ItemError> {
         self.run_deletion(Command::DeleteAtRevision(DeleteAtRevision { name, revision })).await
+    }
+
+    /// Deletes an item unless it has sales that have not shipped.
+    pub(crate) async fn delete_unsold(
+        &self,
+        name: ItemName,
+        if_revision: Option<u64>,
+    ) -> Result<(ItemNumber, Origin), ItemError> {
+        let delete = DeleteUnsold { name: name.clone(), if_revision };
+        let result = self.run_deletion(Command::DeleteUnsold(delete)).await;
+        // The copies report their holds and their sales in one sum.
+        if let Err(ItemError::Refused(why, origin)) = &result
+            && matches!(**why, Refusal::OpenHolds { .. })
+            && self.has_only_sales(&name).await
+        {
+            let why = Refusal::Undecided(Choice::EraseSales);
+            return Err(ItemError::Refused(Box::new(why), *origin));
+        }
+        result
+    }
+
+    /// Returns whether an item on several shards is known to have sold units, and no held ones.
+    async fn has_only_sales(&self, name: &ItemName) -> bool {
+        let Ok(item) = self.read_existing(name).await else { return false };
+        let Ok(all) = self.read_shards(&item, Query::Levels(item.item_ref())).await else {
+            return false;
+        };
+        let mut has_sales = false;
+        for found in all {
+            let Found::Levels(levels) = found else { return false };
+            if levels.buckets.iter().any(|bucket| bucket.held > 0) {
+                return false;
+            }
+            has_sales |= levels.buckets.iter().any(|bucket| bucket.sold > 0);
+        }
+        has_sales && !item.copies.is_empty()
     }
 
     /// Deletes an item, whatever its revision.

@@ -102,7 +102,7 @@ impl ItemSteps<'_> {
     }
 
     /// Waits before the next poll. Fails with [`ItemError::Unknown`] if the deadline is too near.
-    async fn pause(&self) -> Result<(), ItemError> {
+    pub(crate) async fn pause(&self) -> Result<(), ItemError> {
         if runtime::now() + RESPONSE_MARGIN >= self.deadline {
             return Err(ItemError::Unknown);
         }

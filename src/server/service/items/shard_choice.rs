@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::{
-    DEFAULT_REGION, Define, DefineSpread, ItemSettings, ItemView, RegionPlan, ShardId,
+    DEFAULT_REGION, Define, DefineSpread, ItemSettings, ItemView, RegionPlan, Rule, ShardId,
 };
 
 use crate::service::gateway::Gateway;
@@ -14,7 +14,9 @@ impl Gateway {
     pub(crate) fn spread_definition(&self, define: Define, home: ShardId) -> DefineSpread {
         let places = shard_locations(&self.node.status());
         let mut shards = choose_shards(home, &places, &define.regions, &[], false);
-        keep_at_home(&mut shards, &define.definition.settings, home);
+        if self.keeps_at_home(&define.definition.settings, &define.regions, true) {
+            move_home(&mut shards, home);
+        }
         DefineSpread { define, shards }
     }
 
@@ -27,20 +29,33 @@ impl Gateway {
         let used: Vec<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
         let places = shard_locations(&self.node.status());
         let mut shards = choose_shards(item.home_shard(), &places, regions, &used, true);
-        keep_at_home(&mut shards, &item.definition.settings, item.home_shard());
+        let is_at_home = used.iter().all(|shard| *shard == item.home_shard());
+        if self.keeps_at_home(&item.definition.settings, regions, is_at_home) {
+            move_home(&mut shards, item.home_shard());
+        }
         shards
+    }
+
+    /// Returns whether new regions are local. A shop's are by default, if they all can be and the
+    /// item `is_at_home` so far.
+    fn keeps_at_home(
+        &self,
+        settings: &ItemSettings,
+        regions: &BTreeMap<String, RegionPlan>,
+        is_at_home: bool,
+    ) -> bool {
+        settings.local_regions.unwrap_or_else(|| {
+            self.node.homes().keeps_tenants_whole()
+                && self.node.schema() >= Rule::RegionsAreLocalByDefault.since()
+                && is_at_home
+                && regions.values().all(|plan| plan.buckets == 1)
+        })
     }
 }
 
 /// Puts local regions on the home shard. The ledger refuses one that has several buckets.
-fn keep_at_home(
-    shards: &mut BTreeMap<String, Vec<ShardId>>,
-    settings: &ItemSettings,
-    home: ShardId,
-) {
-    if settings.has_local_regions() {
-        shards.values_mut().filter(|own| own.len() == 1).for_each(|own| own.fill(home));
-    }
+fn move_home(shards: &mut BTreeMap<String, Vec<ShardId>>, home: ShardId) {
+    shards.values_mut().filter(|own| own.len() == 1).for_each(|own| own.fill(home));
 }
 
 /// A candidate shard for a new bucket.

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod changes;
 #[cfg(test)]
+mod choices;
+#[cfg(test)]
 pub(super) mod cover;
 #[cfg(test)]
 mod distant;

@@ -144,6 +144,7 @@ impl Twins {
         self.agree(tenant, |it| it.tenants_with_items().any(|name| name == tenant));
         self.agree(tenant, |it| (it.has_book(tenant), it.find_orders((tenant, "o7"), None, 9)));
         self.agree(tenant, |it| it.unshipped_orders(tenant, None, 100).orders);
+        self.agree(tenant, |it| it.unshipped_holds(tenant));
         self.agree(tenant, |it| {
             let mut scan = crate::shop::order::OrderScan::new(None, None, 100);
             std::iter::repeat_with(|| it.scan_orders(tenant, &mut scan)).flatten().next()
@@ -326,6 +327,7 @@ impl Twins {
         self.compare_query(Query::Hold { id, tenant: tenant.clone() });
         let extend = Extend { hold: id, tenant: tenant.clone(), key: "new".into(), ttl_ms: None };
         self.agree(id, |it| (it.is_cart(&id, tenant), it.lowered_extensions_max(&extend)));
+        self.agree(id, |it| it.parts_for_exchange(&id, hold.name.borrowed()));
         self.agree(id, |it| it.decides_extension_without_lines(&extend));
         let at = RecordAddress {
             bucket: BucketRef { home: id.home, item: id.item, bucket: id.bucket },

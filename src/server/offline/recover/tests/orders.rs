@@ -53,7 +53,7 @@ fn life() -> Vec<(u16, Command)> {
                 shipped: None,
                 line_count: None,
                 unit_count: None,
-                carried: None,
+                ..Ship::default()
             }),
         ),
         (

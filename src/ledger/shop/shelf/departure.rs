@@ -1,0 +1,77 @@
+//! Refuses a shipment whose plain form could book other units than those in the parcel.
+//!
+//! A line's explicit total says which units have left, so it passes. So does every shipment during
+//! a recovery's pause, because it repeats one that a lost log has taken.
+
+use std::collections::BTreeMap;
+
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::HoldRecord;
+use crate::validate::{Checked, refuse};
+use crate::{Choice, Ledger, Refusal, Rule, Ship};
+
+/// The units that a shipment takes from one sale on this shard.
+pub(crate) struct LeavingUnits<'a> {
+    pub(crate) sale: HoldRef<'a>,
+    pub(crate) units: u64,
+}
+
+impl HoldRecord<'_> {
+    /// Returns whether goods of the sale were cancelled or exchanged before they had shipped.
+    pub(crate) fn has_cancelled_goods(&self) -> bool {
+        self.ships() && self.shippable() < self.confirmed
+    }
+}
+
+impl Ledger {
+    /// Checks a shipment without `shipped`. `missing_count` is the choice that the call leaves
+    /// open, if the sale has changed since its payment.
+    pub(crate) fn check_departure(
+        &self,
+        ship: &Ship,
+        head: &HoldRef<'_>,
+        leaving: &[LeavingUnits<'_>],
+        missing_count: Option<Choice>,
+    ) -> Checked<()> {
+        let choice = if missing_count.is_some() && self.follows(Rule::ChangedSaleNeedsCounts) {
+            missing_count
+        } else {
+            let is_checked = !ship.have_left && self.follows(Rule::EmptyShelfShipsNothing);
+            (is_checked && self.exceeds_shelf(leaving)).then_some(Choice::HaveLeft)
+        };
+        let Some(choice) = choice else { return Ok(()) };
+        let mut holds = leaving.iter().map(|it| &it.sale).chain([head]);
+        if holds.any(|hold| self.is_paused_by_recovery(hold.item)) {
+            return Ok(());
+        }
+        refuse(Refusal::Undecided(choice))
+    }
+
+    /// Checks the shipment of all units of a single hold, a line or a cart.
+    pub(crate) fn check_departure_of_hold(&self, ship: &Ship, hold: &HoldRef<'_>) -> Checked<()> {
+        let mut sales = vec![*hold];
+        if ship.with_lines {
+            let lines = self.view_of(hold).lines();
+            sales.extend(lines.iter().filter_map(|line| self.line_hold(line)));
+        }
+        let is_changed = sales.iter().any(|sale| sale.record.has_cancelled_goods());
+        let goods = sales.into_iter().filter(|sale| sale.record.awaits_shipment());
+        let leaving = goods.map(|sale| LeavingUnits { sale, units: sale.record.unshipped() });
+        let missing_count = is_changed.then_some(Choice::ShippedUnits);
+        self.check_departure(ship, hold, &Vec::from_iter(leaving), missing_count)
+    }
+
+    /// Returns whether more units leave a tracked item than it has on hand.
+    fn exceeds_shelf(&self, leaving: &[LeavingUnits<'_>]) -> bool {
+        let mut taken = BTreeMap::new();
+        leaving.iter().any(|LeavingUnits { sale, units }| {
+            let shelf = self.shelf_view(sale.bucket);
+            if !shelf.is_tracked() {
+                return false;
+            }
+            let sum: &mut u64 = taken.entry(sale.location.item).or_default();
+            *sum = sum.saturating_add(*units);
+            *sum > shelf.units_on_shelf()
+        })
+    }
+}
