@@ -276,7 +276,7 @@ def test_one_id_changes_ships_and_returns_an_order_through_killed_leaders(killin
     assert [it.id for it in client.orders_to_ship()] == [order]
     assert buy(client, *paid).hold.id == order
 
-    through_a_kill(lambda it: it.ship(order))
+    through_a_kill(lambda it: it.ship(changed))
     assert (stock("shipped"), list(client.orders_to_ship())) == ([0, 0, 1, 1], [])
 
     back = through_a_kill(lambda it: it.return_units(order, key="r", after_shipment=True))

@@ -355,7 +355,7 @@ def test_warning_of_a_return_and_erased_sales_are_logged(connect, nodes, caplog)
     with WithWarnings(shop.node, ["pass"]) as proxy:
         client = connect(proxy.url, tenant=shop.tenant, **PATIENT)
         hold = client.return_units(shop.prepare("confirm", "k"), key="back").hold
-        client.delete_item("x")
+        client.delete_item("x", erase_sales=True)
     assert (hold.billable, hold.undeliverable[0].quantity) == (None, 2)
     assert caplog.messages == [
         f"the return of {hold.id}: 'shipped'",

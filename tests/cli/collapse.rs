@@ -9,7 +9,8 @@ use crate::import::{export, import};
 use crate::scripted::{Scripted, Step, json as answer, problem};
 use crate::with_ledger::{holdfast, json as run, shop, shop_with_distant_regions};
 
-const CREATE: &str = "item create x --total 40 --region eu=20:5 --region us=20:7";
+const CREATE: &str =
+    "item create x --total 40 --region eu=20:5 --region us=20:7 --local-regions=false";
 
 pub(crate) fn with_node(test: impl FnOnce(&str)) {
     let tmp = tempfile::tempdir().expect("a directory");
@@ -143,14 +144,15 @@ fn region_that_stays_open_at_quota_0_is_named() {
 #[test]
 fn closing_the_default_region_warns_of_requests_without_a_region() {
     with_node(|url| {
-        run(url, "item create x --total 9 --region us=5 --region eu=4", 0);
+        run(url, "item create x --total 9 --region us=5 --region default=4", 0);
         let warns =
             |flags| stderr(url, &format!("item regions x {flags}"), 0).contains("no region");
-        assert!(!warns("--set eu=9 --set us=0 --dry-run"));
-        assert!(warns("--set eu=0 --set us=9 --dry-run") && warns("--set eu=0 --set us=9"));
+        assert!(!warns("--set default=9 --set us=0 --dry-run"));
+        assert!(warns("--set default=0 --set us=9 --dry-run"));
+        assert!(warns("--set default=0 --set us=9"));
         assert!(stderr(url, "hold place x --buyer ann", 1).contains("region-closed"));
-        assert!(!warns("--set eu=1 --set us=8"));
-        assert_eq!(run(url, "item regions x", 0)["eu"]["closed"], false);
+        assert!(!warns("--set default=1 --set us=8"));
+        assert_eq!(run(url, "item regions x", 0)["default"]["closed"], false);
     });
 }
 

@@ -39,7 +39,7 @@ fn ending_an_item_names_its_bundles_and_unshipped_orders() {
         assert!(closed.contains(part), "{part}: {closed}");
     }
     assert!(!closed.contains("other") && !closed.contains(&shipped), "{closed}");
-    let affects = &run(&url, "item delete mug", 0)["affects"];
+    let affects = &run(&url, "item delete mug --erase-sales", 0)["affects"];
     assert_eq!((&affects["bundles"], &affects["unshipped"]), (&json!(["gift"]), &json!(2)));
     let orders = json!([{"id": open, "unshipped": 2, "buyer": "ann", "reference": "o-7"}]);
     assert_eq!((&affects["unshipped_orders"], &affects["unchecked"]), (&orders, &json!([])));

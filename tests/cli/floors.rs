@@ -13,7 +13,11 @@ fn free_units(layout: &Value) -> Value {
 #[test]
 fn change_of_regions_ends_with_the_stock_at_the_floors_or_says_what_they_lack() {
     with_node(|url| {
-        run(url, "item create x --total 40 --region eu=20:20 --region us=20:20", 0);
+        run(
+            url,
+            "item create x --total 40 --region eu=20:20 --region us=20:20 --local-regions=false",
+            0,
+        );
         assert_eq!(free_units(&run(url, "item layout x", 0)), json!([20, 20]));
         let moved = run(url, "item regions x --set eu=35:35 --set us=5:5", 0);
         assert_eq!(free_units(&moved), json!([35, 5]));

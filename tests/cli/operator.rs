@@ -72,7 +72,8 @@ fn deleting_sales_asks_only_on_a_terminal() {
         }
     };
     create("script", 70);
-    assert_eq!(holdfast(&url, &["item", "delete", "script"]).0, Some(0));
+    assert_eq!(holdfast(&url, &["item", "delete", "script"]).0, Some(1));
+    assert_eq!(holdfast(&url, &["item", "delete", "script", "--erase-sales"]).0, Some(0));
     for (item, sold, flag, typed, deletes) in [
         ("a", 70, "", "\n", false),
         ("b", 70, "", "y\n", true),
@@ -81,7 +82,8 @@ fn deleting_sales_asks_only_on_a_terminal() {
         ("e", 0, "", "", true),
     ] {
         create(item, sold);
-        let (code, text) = match on_terminal(&url, &format!("item delete {item} {flag}"), typed) {
+        let line = format!("item delete {item} --erase-sales {flag}");
+        let (code, text) = match on_terminal(&url, &line, typed) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 return println!("skipped: `script` is not installed");
             }

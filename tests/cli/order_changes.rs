@@ -135,20 +135,20 @@ fn packer_ships_only_the_lines_that_the_pick_list_had() {
 }
 
 #[test]
-fn number_shows_and_ships_the_exchanges_of_the_same_buyer_only() {
+fn number_shows_the_exchanges_of_the_same_buyer_and_ships_none() {
     let shop = open();
     let order = paid(&shop, "o7", "--line M=3");
     let exchange = shop.order("exchange o7 --return M=1 --line L=1");
     let both = [id(&order), id(&exchange)];
     shop.says("order show o7", 0, &both);
-    shop.says(&format!("order ship {}", id(&order)), 0, &["have not shipped"]);
-    shop.says("order ship o7 --line-count 1 --unit-count 2", 1, &both);
-    for verb in ["ship o7", "ship o7", "show o7"] {
-        let shown = shop.order(verb);
-        assert_eq!([id(&shown), id(&shown["exchanges"][0])], both);
-        assert_eq!(of_lines(&shown["exchanges"][0], "shipped"), json!([1]));
-        assert_eq!(shown["lines_not_shipped"], Value::Null);
-    }
+    shop.says("order ship o7", 1, &both);
+    let counts = "--line-count 1 --unit-count 2";
+    shop.says(&format!("order ship o7 {counts}"), 1, &both);
+    shop.says(&format!("order ship {} {counts}", id(&order)), 0, &["have not shipped"]);
+    shop.order(&format!("ship {}", id(&exchange)));
+    let shown = shop.order("show o7");
+    assert_eq!([id(&shown), id(&shown["exchanges"][0])], both);
+    assert_eq!(of_lines(&shown["exchanges"][0], "shipped"), json!([1]));
     let gift = shop.order("exchange o7 --return M=1 --line M=1 --after-shipment --buyer bob");
     shop.says("order ship o7", 1, &[id(&gift)]);
 }
@@ -158,7 +158,7 @@ fn return_names_each_write_off_and_restocks_a_gift_card() {
     let shop = open();
     paid(&shop, "o7", "--line set=1 --line card=1250");
     shop.order("change o7 --line M=2");
-    shop.order("ship o7");
+    shop.order("ship o7 --line-count 4 --unit-count 4");
     let both = "order change o7 --return M=1 --return card=5 --after-shipment --no-restock";
     shop.says(both, 2, &["never ships"]);
     let broken = "order return o7 --after-shipment --no-restock --key r";

@@ -105,7 +105,8 @@ fn number_passes_over_an_order_whose_units_were_all_exchanged() {
     shop.order("confirm 7 --reference pay");
     shop.says("order confirm 7 --reference again", 1, &["paid-twice", "Refund"]);
     let new = shop.order("exchange 7 --return M=2 --line L=2");
-    shop.says(&format!("order ship {}", id(&old)), 1, &["nothing to ship"]);
+    shop.says("order ship 7", 1, &["was exchanged", id(&old), id(&new)]);
+    assert_eq!(id(&shop.order("ship 7 --line-count 1 --unit-count 2")), id(&new));
     assert_eq!(id(&shop.order("ship 7")), id(&new));
 }
 
@@ -149,7 +150,7 @@ fn refused_late_confirm_does_not_advise_another() {
         let state = || run(&shop.url, &format!("hold get {}", id(hold)), 0)["state"].take();
         assert!((0..1_000).any(|_| state() == "expired"));
     }
-    run(&shop.url, "item delete M --yes", 0);
+    run(&shop.url, "item delete M --erase-sales --yes", 0);
     for (noun, id) in [("order", id(&order)), ("hold", id(&bundle))] {
         let late = format!("{noun} confirm {id} --reacquire");
         let refusal = shop.says(&late, 1, &["--reacquire cannot sell it", "before you refund"]);

@@ -32,7 +32,7 @@ fn says(output: &str, words: &[&str]) {
 
 #[test]
 fn note_names_and_protects_its_regions_once_however_it_is_saved() {
-    for options in [" --local-regions", ""] {
+    for options in [" --local-regions", " --local-regions=false"] {
         with_node(|url| {
             run(url, &format!("{CREATE}{options}"), 0);
             says(&receive(url, NOTE, "1 --regions --dry-run", 0), &["14 units of 1 item"]);

@@ -61,8 +61,10 @@ async fn cart_is_placed_refused_and_ended_as_one() {
     assert!(matches!(brief.status, 200 | 201 | 410), "{brief:?}");
     for item in ["parking", "concert"] {
         wait_for("the expired cart frees its items", SOON, async || {
-            let sent =
-                fleet.caller(1).send("DELETE", &format!("/v1/items/{item}"), &[], None).await;
+            let sent = fleet
+                .caller(1)
+                .send("DELETE", &format!("/v1/items/{item}?erase_sales=true"), &[], None)
+                .await;
             let answer = sent.expect("an answer");
             if answer.status == 200 { Ok(()) } else { Err(answer.text) }
         })

@@ -75,7 +75,7 @@ async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
     fleet.place(1, "ticket", "brief", &brief).await;
     let waited = page(&fleet, "", &format!("after={end}&type=hold.expired&wait_ms=30000")).await;
     assert_eq!(types(&waited.0), "hold.expired");
-    assert!(call("", "DELETE /v1/items/ticket").to(&fleet, 1).await.status < 300);
+    assert!(call("", "DELETE /v1/items/ticket?erase_sales=true").to(&fleet, 1).await.status < 300);
     assert_eq!(types(&page(&fleet, "", "type=item").await.0), "item.changed item.deleted");
     assert_eq!(types(&page(&fleet, "", "item=other").await.0), "");
     assert_eq!(types(&page(&fleet, "", "after=now").await.0), "");

@@ -83,7 +83,8 @@ async fn lagging_replica_hides_no_hold_of_a_buyer_and_shows_none_of_a_deleted_it
 
     sluices.isolate(node, other_shard);
     wait_for("the item is deleted", SOON, async || {
-        let deleted = call("", "DELETE /v1/items/spread").to(&fleet, leaders[0]).await;
+        let deleted =
+            call("", "DELETE /v1/items/spread?erase_sales=true").to(&fleet, leaders[0]).await;
         let local = fleet.read(node, "/v1/items/spread?consistency=local").await;
         if local.status == 404 { Ok(()) } else { Err(deleted.text) }
     })

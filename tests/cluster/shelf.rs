@@ -171,7 +171,7 @@ async fn seats_ship_together_and_are_blocked_by_a_write_off() {
     let again = fleet.place(1, "hall", "k", &json!({"units": ["A.2"]})).await;
     assert_eq!(again.slug(), "units-taken");
     assert_eq!(act(&fleet, 1, &hold, "ship", json!({"shipped": 1})).await.status, 422);
-    assert_eq!(act(&fleet, 1, &hold, "ship", json!({})).await.body["shipped"], 2);
+    assert_eq!(act(&fleet, 1, &hold, "ship", json!({"shipped": 2})).await.body["shipped"], 2);
     assert_eq!(
         act(&fleet, 1, &hold, "return", json!({"units": ["A.1"]})).await.slug(),
         "hold-shipped"

@@ -53,7 +53,14 @@ async fn stock_is_paged_summed_over_buckets_and_private_to_its_tenant() {
     let hold = fleet.place(1, "c", "k", &json!({"quantity": 1})).await;
     fleet.confirm(1, hold.text_of("id"), "k").await;
     assert_eq!(fleet.metrics(1).await.sum("holdfast_units", &["sold"]), 1.0);
-    assert_eq!(caller.send("DELETE", "/v1/items/c", &[], None).await.expect("sent").status, 200);
+    assert_eq!(
+        caller
+            .send("DELETE", "/v1/items/c?erase_sales=true", &[], None)
+            .await
+            .expect("sent")
+            .status,
+        200
+    );
     fleet.put_units("c", 5).await;
     assert_eq!(names(&fleet.read(1, "/v1/stock?order=busy").await), ["b2", "a"]);
     wait_for("the item is erased", SOON, async || {

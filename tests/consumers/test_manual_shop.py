@@ -370,7 +370,8 @@ class History:
             [it for it in (sold, *PARTS.get(sold, ())) if it not in self.deleted]
         )
         self.rig.settle()
-        named = self.client.request("DELETE", f"/v1/items/{item.replace('/', '%2F')}")
+        path = f"/v1/items/{item.replace('/', '%2F')}?erase_sales=true"
+        named = self.client.request("DELETE", path)
         self.deleted.add(item)
         for line in (it for order in self.orders.values() for it in order.lines if it.item == item):
             assert not line.sent + line.unsent or line.id in [it["id"] for it in named["sales"]]
@@ -489,6 +490,6 @@ def test_refunds_survive_discounts_and_lost_prices(binary, tmp_path):
         assert balance(order) == 0
 
         order = buy("price", coat=1, scarf=1)
-        client.delete_item("coat")
+        client.delete_item("coat", erase_sales=True)
         rig.shop.db.run("DELETE FROM prices WHERE item = 'coat'")
         wait_until("the coat is refunded", lambda: balance(order) == 700)

@@ -315,7 +315,7 @@ def test_lamp_becomes_an_order_after_a_pause_and_a_voided_key(shop):
 def test_callback_buys_no_second_lamp_after_the_item_is_made_anew(shop):
     shop.wait_and_pay()
     shop.settle()
-    shop.client.delete_item("lamp")
+    shop.client.delete_item("lamp", erase_sales=True)
     shop.client.put_item("lamp", {"total": 1} | WAITING_LIST)
     assert isinstance(jobs.on_payment(shop.shop, "bob"), Sold)
     assert shop.available("lamp") == 1
@@ -426,7 +426,7 @@ def test_staff_learns_of_each_order_with_a_deleted_ticket(shop):
     shop.buy("ann", show=2)
     shop.buy("bob", mug=1)
     shop.settle()
-    shop.client.delete_item("show")
+    shop.client.delete_item("show", erase_sales=True)
     wait_until("it is erased", lambda: purchases.read_order(shop.shop, "ann").missing_lines)
     purchases.report_deleted_item(shop.shop, "show")
     shop.settle()

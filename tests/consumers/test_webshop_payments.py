@@ -184,7 +184,7 @@ def test_deleted_item_is_refunded_at_the_price_of_its_unshipped_line(shop):
     assert shop.packed() == [("mug", 1)]
     prices.set_price(shop.shop, "mug", 9000)
     add(shop, "more", ONE_MUG, ONE_CAP)
-    shop.client.delete_item("mug")
+    shop.client.delete_item("mug", erase_sales=True)
     wait_until("the cap is packed", lambda: shop.packed() == [("mug", 1), ("cap", 1)])
     shop.settle()
     assert shop.net_cents("ann", "more") == 1900

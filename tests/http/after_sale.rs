@@ -135,8 +135,8 @@ async fn every_call_after_the_sale_has_one_effect_when_it_is_repeated_a_day_late
             pass(DAY_MS - 1);
             is_problem(&counter.exchange(&mugs, "gift", parcel.clone()).await, "hold-confirmed");
             assert_eq!(counter.shop.stock("mug").await, (7, 0, 3));
-            for sale in [&mugs, &gift] {
-                counter.send("ship", sale, "-", json!({})).await;
+            for (sale, shipped) in [(&mugs, 4), (&gift, 1)] {
+                counter.send("ship", sale, "-", json!({"shipped": shipped})).await;
             }
             pass(91 * DAY_MS);
             for item in ["mug", "bag"] {
@@ -175,7 +175,6 @@ async fn shipment_with_lines_reaches_every_line_and_part() {
         assert_eq!(counter.figure("mug", "shipped").await, 2);
         assert_eq!(counter.unshipped("").await, ["bag", "mug", "mug", "set", "set"]);
         assert_eq!(counter.unshipped("&item=mug&buyer=ann").await, ["mug", "mug"]);
-        counter.send("return", &cart["lines"][0], "r", json!({})).await;
         for _ in 0..2 {
             has(
                 &ship(json!({"lines": true})).await,

@@ -45,7 +45,7 @@ async fn list_of_an_item_that_is_deleted_between_two_steps_is_not_cut_off() {
         while shop.backend.replica_reads() == reads_before {
             tokio::task::yield_now().await;
         }
-        shop.call("DELETE", "/v1/items/cap", &[], "").await
+        shop.call("DELETE", "/v1/items/cap?erase_sales=true", &[], "").await
     };
     let (list, deleted) = tokio::join!(shop.get("/v1/holds?item=cap&state=sold"), deletion);
     assert!(deleted.status.is_success(), "{deleted:?}");
@@ -64,7 +64,12 @@ async fn adjustments_of_an_item_that_is_replaced_between_two_steps_are_not_cut_o
         while shop.backend.replica_reads() == reads_before {
             tokio::task::yield_now().await;
         }
-        assert!(shop.call("DELETE", "/v1/items/cap", &[], "").await.status.is_success());
+        assert!(
+            shop.call("DELETE", "/v1/items/cap?erase_sales=true", &[], "")
+                .await
+                .status
+                .is_success()
+        );
         assert!(shop.put("cap", r#"{"total": 1}"#).await.status.is_success());
     };
     let (list, ()) = tokio::join!(shop.get("/v1/items/cap/adjustments?limit=1000"), replacement);

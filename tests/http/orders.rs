@@ -63,7 +63,10 @@ async fn every_call_on_an_order_works_under_its_own_path() {
     // Both paths share their keys.
     has(&act(&shop, &order, "change", more).await, json!({"line_count": 3}));
     assert_eq!(shop.stock("cap").await, (0, 0, 3));
-    has(&call(&order, "ship", json!({})).await["lines"][1], json!({"shipped": 2}));
+    has(
+        &call(&order, "ship", json!({"line_count": 3, "unit_count": 4})).await["lines"][1],
+        json!({"shipped": 2}),
+    );
     call(&order, "return", json!({"after_shipment": true})).await;
     assert_eq!(shop.stock("cap").await, (3, 0, 0));
 }
@@ -177,7 +180,7 @@ async fn cancellation_leaves_shipped_lines_which_can_still_come_back() {
     is_problem(&act(&shop, &order, "confirm", json!({"quantity": 1})).await, "validation");
     act(&shop, &order, "confirm", json!({})).await;
     act(&shop, &order["lines"][1], "ship", json!({})).await;
-    shop.call("DELETE", "/v1/items/gone", &[], "").await;
+    shop.call("DELETE", "/v1/items/gone?erase_sales=true", &[], "").await;
     let cancelled = act(&shop, &order, "return", json!({})).await;
     has(&cancelled["lines"][0], json!({"item": "mug", "kept_units": true}));
     has(&cancelled["lines"][1], json!({"item": "cap", "kept_units": null, "sold": 0}));

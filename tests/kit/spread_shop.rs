@@ -74,7 +74,10 @@ impl SpreadShop {
         for (item, definition) in [("shoe", plain), ("set", bundle)] {
             shop.accept(shop.spread(item, definition));
             shop.settle();
-            (1..4).for_each(|to| shop.transfer(shop.bucket(item, 0), BucketId(to), TOTAL / 4));
+            // Bucket 2 is on the home shard, so it has its floor already.
+            for (to, units) in [(1, TOTAL / 4), (2, TOTAL / 4 - 2), (3, TOTAL / 4)] {
+                shop.transfer(shop.bucket(item, 0), BucketId(to), units);
+            }
         }
         let sock = Define { name: named("sock"), total: Some(TOTAL), ..Define::default() };
         shop.accept(Command::Define(sock));
@@ -100,7 +103,8 @@ impl SpreadShop {
         shop
     }
 
-    pub(crate) fn spread(&self, item: &str, definition: Definition) -> Command {
+    pub(crate) fn spread(&self, item: &str, mut definition: Definition) -> Command {
+        definition.settings.limit_per_region = definition.limit_per_buyer.map(|_| true);
         let (home, other, mut spread) = (self.home(), self.other(), DefineSpread::default());
         for (region, shards) in
             REGIONS.into_iter().zip([vec![home, other], vec![home], vec![other]])
@@ -374,7 +378,7 @@ impl SpreadShop {
             let Found::Duties(duties) = self.at(own).run_query(&query) else { continue };
             for duty in duties.into_iter().filter(is_due) {
                 if let Duty::Drain(from) = duty {
-                    let free = self.levels_at(from)[usize::from(from.bucket.0)].free;
+                    let free = self.level_of(from).free;
                     self.transfer(from, BucketId(0), free);
                 } else if let Some(last) = kit::carry_duty(own, duty, |to, it| self.enter(to, it)) {
                     self.enter(own, last);
@@ -400,7 +404,7 @@ impl SpreadShop {
 
     /// Puts units in transit.
     pub(crate) fn transfer(&mut self, from: BucketRef, to: BucketId, quantity: u64) {
-        let pairs = self.levels_at(from).remove(from.bucket.0.into()).pairs;
+        let pairs = self.level_of(from).pairs;
         let if_sent = pairs.iter().find(|pair| pair.peer == to).map_or(0, |pair| pair.sent);
         let same_region = from.bucket.0.max(to.0) == 1;
         let send = SendStock { from, to, quantity, acked: 0, if_sent, same_region, bound: TOTAL };
@@ -413,6 +417,10 @@ impl SpreadShop {
             self.apply(ShardId(shard), vec![Command::Advance]);
         }
         self.settle_carts();
+    }
+
+    fn level_of(&self, at: BucketRef) -> Level {
+        self.levels_at(at).into_iter().find(|level| level.bucket == at.bucket).expect("it is open")
     }
 
     fn levels_at(&self, BucketRef { home, item, .. }: BucketRef) -> Vec<Level> {

@@ -163,6 +163,9 @@ impl Round<'_> {
     }
 
     fn deletion(&self, item: &Item) -> Ask {
-        Ask { if_match: Some(item.revision), ..Ask::new("DELETE", &self.path) }
+        Ask {
+            if_match: Some(item.revision),
+            ..Ask::new("DELETE", format!("{}?erase_sales=true", self.path))
+        }
     }
 }

@@ -117,7 +117,9 @@ pub(crate) async fn found(world: &Arc<World>) -> Result<(), String> {
         });
         if let Some(limit) = item.limit_per_buyer {
             body["limit_per_buyer"] = json!(limit);
+            body["limit_per_region"] = json!(true);
         }
+        body["local_regions"] = json!(false);
         if item.buckets > 1 {
             body["buckets"] = json!(item.buckets);
         }

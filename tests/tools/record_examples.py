@@ -233,7 +233,7 @@ def keep_stock(call: Recorder) -> None:
     call("record_refund", {"order": True, "buyer": BUYER}, key="order-88")
     call("resume_item", item="mug")
     call("close_item", item="poster")
-    call("delete_item", item="poster")
+    call("delete_item", item="poster", erase_sales="true")
 
 
 def sell_tickets(call: Recorder) -> None:
@@ -258,7 +258,8 @@ def spread_stock(call: Recorder, other: Recorder) -> None:
     """Records layouts on `other`, which has several shards, and a link to that cluster."""
     prepare = other.unrecorded()
     regions = {"eu": {"quota": 50}, "us": {"quota": 50}}
-    number = prepare("put_item", {"total": 100, "regions": regions}, item="ticket")["number"]
+    rules = {"total": 100, "regions": regions, "local_regions": False}
+    number = prepare("put_item", rules, item="ticket")["number"]
     wait_until(
         "the quotas",
         lambda: prepare("read_layout", item="ticket")["regions"]["us"]["available"] == 50,

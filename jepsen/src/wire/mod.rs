@@ -78,7 +78,7 @@ fn route(action: Action, input: &Value) -> Request {
         },
         Action::Delete => Request {
             method: "DELETE",
-            path: format!("/v1/items/{}", item()),
+            path: format!("/v1/items/{}?erase_sales=true", item()),
             if_match: input.revision,
             ..Request::default()
         },

@@ -51,7 +51,7 @@ impl OrderListArgs {
         if single_holds > 0 {
             let holds = counted(single_holds, "paid single hold");
             console.message(&format!(
-                "note: {holds} must ship too. `holdfast hold list --unshipped` has every sale to ship"
+                "note: {holds} must ship too. See `holdfast hold list --unshipped`"
             ));
         }
         if omits_old_sales {

@@ -74,6 +74,8 @@ const fn case(
 const LIMITED: &str = "item create ITEM --total 1000 --buckets 3 --limit-per-buyer 2";
 const LATER: &str = "item create ITEM --total 1000 --buckets 3 --opens-at 2200-01-01T00:00:00Z";
 /// Its total is small, so that the first marks admit about one buyer in a million.
+const REGIONAL: &str = "item create ITEM --total 1000 --region eu=600:0:2 --region us=400 \
+                        --limit-per-buyer 2 --limit-per-region";
 const WITH_DRAW: &str =
     "item create ITEM --total 9 --buckets 3 --opens-at 2200-01-01T00:00:00Z --draw-source dice";
 const OPEN_NOW: &str = "item set ITEM --opens-at 2000-01-01T00:00:00Z";
@@ -108,12 +110,7 @@ const OTHER_CASES: &[Case] = &[
     case(&[], LIMITED, 1, THREE),
     case(&[], WITH_DRAW, 1, ANY),
     case(&[], "item create ITEM --total 0 --limit-per-buyer 2 --waiting", 1, THREE),
-    case(
-        &[],
-        "item create ITEM --total 1000 --region eu=600:0:2 --region us=400 --limit-per-buyer 2",
-        1,
-        THREE,
-    ),
+    case(&[], REGIONAL, 1, THREE),
     case(
         &[],
         "item import FILE < item,total,buckets,closes_at\nITEM,1000,3,2000-01-01T00:00:00Z",
@@ -158,7 +155,7 @@ const OTHER_CASES: &[Case] = &[
     case(&[LATER], "item adjust ITEM --delta -900", 1, ANY),
     case(&[LIMITED], "item transfer ITEM --from 0 --to 1 --quantity 1", 1, THREE),
     case(
-        &["item create ITEM --total 1000 --region eu=600:0:2 --region us=400 --limit-per-buyer 2"],
+        &[REGIONAL],
         "item regions ITEM --set eu=600 --set us=0 --set asia=400:0:2",
         1,
         ("region", r#""asia""#),

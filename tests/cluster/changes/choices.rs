@@ -248,7 +248,8 @@ pub(super) async fn exchange_keeps_the_parts_that_were_bought(shop: Clerk<'_>) {
 }
 
 pub(super) async fn deletion_erases_no_unshipped_sale_unasked(shop: Clerk<'_>) {
-    let delete = async |path: &str| shop.send(&format!("DELETE /v1/items/{path}"), "-", Value::Null).await;
+    let delete =
+        async |path: &str| shop.send(&format!("DELETE /v1/items/{path}"), "-", Value::Null).await;
     shop.stock("mug=9 cup=9 ticket=9").await;
     let order = shop.sell("o1", "mug cup ticket").await;
     shop.does(&order["lines"][1], "ship", json!({})).await;

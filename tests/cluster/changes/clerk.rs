@@ -167,6 +167,13 @@ impl<'a> Clerk<'a> {
         says(self.act(hold, verb, &fresh_key(), body).await, "200")
     }
 
+    /// Ships an order with the counts that it has now.
+    pub(crate) async fn ships(self, order: &Value) -> Value {
+        let now = self.reread(order).await;
+        let counts = json!({"line_count": now["line_count"], "unit_count": now["unit_count"]});
+        self.does(order, "ship", counts).await
+    }
+
     /// Checks that a verb gets a problem, as for [`says`], and leaves the hold as it was.
     pub(crate) async fn fails(self, hold: &Value, verb: &str, body: Value, why: &str) -> Value {
         let state = async || {

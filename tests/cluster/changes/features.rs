@@ -29,7 +29,7 @@ pub(super) async fn bundles_keep_their_parts_among_appended_lines(shop: Clerk<'_
     // Each bundle finds its own parts, also by its own id and after a new definition.
     shop.define("box", json!({"includes": units("cup"), "sold_keep_parts": true})).await;
     shop.does(&order, "change", swap("box", "mug")).await;
-    shop.does(&changed["lines"][3], "ship", json!({"lines": true})).await;
+    shop.does(&changed["lines"][3], "ship", json!({"shipped": 1, "lines": true})).await;
     shop.does(&order["lines"][0], "return", json!({})).await;
     let lines = "set 0/0, pen 1/1, +mug 0/0, box 1/0, cup 1/1, +mug 1/0, +ticket 1/0, mug 1/1";
     assert_eq!(shop.lines(&order).await, lines);
@@ -127,9 +127,9 @@ pub(super) async fn change_adds_no_line_of_a_draw_or_a_spread_item(shop: Clerk<'
         let order = till.act(&till.achieve("POST /v1/orders", body).await, "confirm").await;
         till.has_taken("pass", [0, sold]).await;
         shop.does(&order, "change", swap("mug", "")).await;
-        shop.does(&order["lines"][0], "ship", json!({})).await;
+        shop.does(&order["lines"][0], "ship", json!({"shipped": 1})).await;
         assert_eq!(shop.lines(&order).await, "mug 1/0, pass 1/1");
-        shop.does(&order, "ship", json!({})).await;
+        shop.ships(&order).await;
         assert_eq!(shop.lines(&order).await, "mug 1/0, pass 1/0");
     }
 }

@@ -72,7 +72,7 @@ async fn list_and_receipts_outlast_a_checkpoint_a_killed_leader_and_a_regroup() 
     Box::pin(answers_as_before(shop, first)).await;
     shop.does(first, "change", swap("set", "cap")).await;
     assert_eq!(shop.lines(first).await, "mug 1/0, set 0/0, ticket 1/0, +mug 0/0, cap 1/1");
-    shop.does(first, "ship", json!({"line_count": 5})).await;
+    shop.ships(first).await;
     shop.sell("newest", "pen=3").await;
     let listed = Vec::from_iter(shop.to_ship(1).await.iter().map(lines_of));
     assert_eq!(listed, [TO_SHIP[1], TO_SHIP[2], "pen 3/3"]);

@@ -47,7 +47,7 @@ pub(super) async fn deletion_names_its_sales_and_their_orders_say_so(shop: Clerk
     shop.stock("coat=3 scarf").await;
     let (sent, waits) = (shop.sell("o1", "coat scarf").await, shop.sell("o2", "coat=2").await);
     shop.does(&sent, "ship", json!({})).await;
-    let deleted = shop.grant("DELETE /v1/items/coat", Value::Null).await;
+    let deleted = shop.grant("DELETE /v1/items/coat?erase_sales=true", Value::Null).await;
     assert_eq!(column(&deleted["sales"], "cart"), json!([waits["id"], sent["id"]]), "{deleted}");
     has(&deleted, json!({"more_sales": null}));
     has(&shop.reread(&sent).await, json!({"missing_lines": 1, "undeliverable": null}));
@@ -62,7 +62,7 @@ pub(super) async fn order_waits_if_it_cannot_list_its_erased_lines(shop: Clerk<'
     shop.stock(&items.join(" ")).await;
     let order = shop.sell("o1", &items.join(" ")).await;
     for item in &items {
-        shop.grant(&format!("DELETE /v1/items/{item}"), Value::Null).await;
+        shop.grant(&format!("DELETE /v1/items/{item}?erase_sales=true"), Value::Null).await;
     }
     has(&shop.to_ship(9).await[0], json!({"missing_lines": 9, "short": 1}));
     shop.does(&order, "return", json!({})).await;

@@ -54,7 +54,10 @@ pub(super) async fn hold_with_a_cancelled_unit_ships_only_by_its_total(shop: Cle
     let line = shop.sell("o1", "plate=3").await["lines"][0].take();
     for sale in [line, sell_single(shop, "plate", "h1", json!({})).await] {
         shop.does(&sale, "return", json!({"quantity": 1})).await;
-        has(&asks_for(shop.act(&sale, "ship", "-", json!({})).await, "counts"), json!({"field": "shipped"}));
+        has(
+            &asks_for(shop.act(&sale, "ship", "-", json!({})).await, "counts"),
+            json!({"field": "shipped"}),
+        );
         shop.fails(&sale, "ship", json!({"shipped": 3}), "422 shipped").await;
         shop.does(&sale, "ship", json!({"shipped": 2})).await;
     }
@@ -76,6 +79,9 @@ pub(super) async fn empty_shelf_ships_only_units_that_have_left(shop: Clerk<'_>)
     for sale in [&single, &order["lines"][1]] {
         asks_for(shop.act(sale, "ship", "-", json!({})).await, "have-left");
     }
+    shop.define("set", json!({"total": 9, "includes": units("teapot=3")})).await;
+    let set = &shop.sell("o2", "set").await["lines"][0];
+    asks_for(shop.act(set, "ship", "-", json!({"lines": true})).await, "have-left");
     assert_eq!(shop.lines(&order).await, "cap 1/1, teapot 5/5");
 
     shop.deliver("teapot", 1).await;

@@ -46,7 +46,7 @@ pub(super) async fn cancelled_rest_takes_no_later_line(shop: Clerk<'_>) {
     shop.does(&order, "return", json!({})).await;
     assert_eq!(shop.lines(&order).await, "mug 1/0, pen 0/0, large 0/0");
     shop.does(&order, "change", swap("", "pen")).await;
-    shop.does(&order, "ship", json!({"line_count": 4})).await;
+    shop.ships(&order).await;
     shop.does(&order, "return", json!({"after_shipment": true})).await;
     shop.has_sold("mug=0 pen=0 large=0").await;
 }

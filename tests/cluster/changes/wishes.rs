@@ -28,7 +28,7 @@ pub(super) async fn one_call_changes_a_size_drops_a_mug_and_adds_a_cap(shop: Cle
     let callback = says(shop.place("o1", "medium mug=2").await, "409 hold-confirmed");
     assert_eq!(callback["hold"]["id"], order["id"]);
 
-    has(&shop.does(&order, "ship", json!({})).await, json!({"lines_not_shipped": null}));
+    has(&shop.ships(&order).await, json!({"lines_not_shipped": null}));
     assert_eq!(shop.lines(&order).await, "medium 0/0, mug 1/0, large 1/0, cap 1/0");
     shop.fails(&order, "return", json!({}), "409 hold-shipped").await;
     shop.does(&order, "return", json!({"after_shipment": true})).await;
@@ -45,7 +45,7 @@ pub(super) async fn shipment_names_an_unshipped_exchange(shop: Clerk<'_>) {
         let order = shop.sell(number, lines).await;
         let exchange = with(exchange_of(&order["lines"][0], "large"), json!({"buyer": buyer}));
         let exchange = shop.grant("POST /v1/orders", exchange).await;
-        has(&shop.does(&order, "ship", json!({})).await, json!({"lines_not_shipped": is_named}));
+        has(&shop.ships(&order).await, json!({"lines_not_shipped": is_named}));
         assert_eq!(shop.lines(&exchange).await, "large 1/1");
         shop.does(&exchange, "ship", json!({})).await;
         has(&shop.does(&order, "ship", json!({})).await, json!({"lines_not_shipped": null}));

@@ -52,7 +52,7 @@ impl ChangeRace {
         let wish = with(swap(lamp, &format!("{lamp} cap")), json!({"final": dice.chance(50)}));
         let (change, ships) = (act(&order, "change", "c1", wish), dice.chance(50));
         let other = match ships {
-            true => act(&order, "ship", "-", json!({"line_count": 2})),
+            true => act(&order, "ship", "-", json!({"line_count": 2, "unit_count": 2})),
             false => act(&order, "return", "cancel", json!({})),
         };
         let (changed, _) = tokio::join!(link.insist(&change), rival.enforce(&other));

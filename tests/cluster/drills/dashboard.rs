@@ -488,7 +488,7 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     assert_eq!(browser.run(HOLD_ROWS).await, json!(expected));
     check_view(&browser).await;
 
-    sales::change(&fleet, &orders[20], "ship", json!({"line_count": 3})).await;
+    sales::change(&fleet, &orders[20], "ship", json!({"line_count": 3, "unit_count": 2})).await;
     browser.type_at("ship-refresh", "\n").await;
     browser.sees("0 further orders to ship.").await;
     open(&browser, &fleet, "order/o20").await;
@@ -506,7 +506,7 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     let text = browser.sees("20 orders to ship.").await;
     let marks = ["must wait", "Short: 1 × medium", "holdfast order ship"];
     assert_eq!(marks.map(|it| text.matches(it).count()), [2, 2, 18], "{text}");
-    run(&fleet, "item delete medium --yes");
+    run(&fleet, "item delete medium --erase-sales --yes");
     browser.type_at("ship-refresh", "\n").await;
     browser.sees("Paid, and deleted before it shipped: 1 × medium").await;
 }

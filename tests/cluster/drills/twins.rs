@@ -168,7 +168,7 @@ async fn read_items(till: Till<'_>) -> Vec<Value> {
 }
 
 async fn delete(till: Till<'_>, item: &str) {
-    till.call(&format!("DELETE /v1/items/{item}")).gets(200, till.fleet, 1).await;
+    till.call(&format!("DELETE /v1/items/{item}?erase_sales=true")).gets(200, till.fleet, 1).await;
 }
 
 /// Pays the stage's order, and takes its spread item through the rest of its life.

@@ -89,7 +89,8 @@ async fn add_orphan(fleet: &Fleet, part: &str) {
     fleet.put_item(&bundle, &json!({"total": 1, "includes": [{"item": part}]})).await;
     let sale = sell(fleet, &bundle, json!({"buyer": "eve", "quantity": 1})).await;
     wait_for("the bundle is deleted", SOON, async || {
-        let answer = call("", &format!("DELETE /v1/items/{bundle}")).to(fleet, 1).await;
+        let answer =
+            call("", &format!("DELETE /v1/items/{bundle}?erase_sales=true")).to(fleet, 1).await;
         if answer.status == 200 { Ok(()) } else { Err(answer.text) }
     })
     .await;

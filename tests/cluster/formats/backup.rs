@@ -37,7 +37,9 @@ pub(crate) const SAMPLE_PUBLIC_KEY: &str =
 pub(super) async fn add_spread_records(fleet: &Fleet, round: u32) {
     let item = format!("pass-{round}");
     let regions = json!({"eu": {"quota": 60, "floor": 4, "buckets": 2}, "us": {"quota": 40}});
-    fleet.put_item(&item, &json!({"total": 100, "limit_per_buyer": 4, "regions": regions})).await;
+    let rules =
+        json!({"total": 100, "limit_per_buyer": 4, "limit_per_region": true, "regions": regions});
+    fleet.put_item(&item, &rules).await;
     let moved = json!({"from": 0, "to": 1, "quantity": 2});
     wait_for("the quotas are no longer in transit", SOON, async || {
         let answer = fleet.insist(1, &format!("/v1/items/{item}/transfers"), "move", &moved).await;

@@ -23,7 +23,7 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
     let gift = json!({"returns": two, "confirm": true});
     post(fleet, "/v1/orders", with(basket("billed", &[&vip]), gift)).await;
     change(fleet, &order, "change", swap("", &coat)).await;
-    call("", &format!("DELETE /v1/items/{coat}")).gets(200, fleet, 1).await;
+    call("", &format!("DELETE /v1/items/{coat}?erase_sales=true")).gets(200, fleet, 1).await;
 }
 
 /// Returns each read of those records, with the members that time does not change.

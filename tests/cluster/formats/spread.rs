@@ -58,7 +58,11 @@ async fn add_records(fleet: &Fleet, round: u32) {
         (Clerk::of(fleet, "default"), ["shoe", "sock"].map(|stem| format!("{stem}-{round}")));
     let regions = json!({"default": {"quota": 10}, "us": {"quota": 10, "floor": 2}});
     for item in [&shoe, &sock] {
-        fleet.put_item(item, &json!({"total": 20, "limit_per_buyer": 9, "regions": regions})).await;
+        let rules = json!({
+            "total": 20, "limit_per_buyer": 9, "limit_per_region": true,
+            "regions": regions, "local_regions": false,
+        });
+        fleet.put_item(item, &rules).await;
         shop.audit_shows(item, "/buckets/1/available", 10).await;
     }
     let lines = |item: &str, units: u64| json!([{"item": item, "quantity": units, "region": "us"}]);
@@ -76,7 +80,7 @@ async fn add_records(fleet: &Fleet, round: u32) {
     change(fleet, &sell(&sock, 1).await["lines"][0], "return", json!({})).await;
     shop.to_ship(100).await;
     let waits = sell(&sock, 1).await;
-    call("", &format!("DELETE /v1/items/{sock}")).gets(200, fleet, 1).await;
+    call("", &format!("DELETE /v1/items/{sock}?erase_sales=true")).gets(200, fleet, 1).await;
     wait_for("the order knows of the deletion", SOON, async || {
         let now = shop.reread(&waits).await;
         now.get("undeliverable").map(drop).ok_or(now.to_string())

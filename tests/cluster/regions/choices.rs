@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ann_orders, lines_in, markets};
+use super::{ann_orders, lines_in, markets, plain_markets};
 use crate::access::BATCH;
 use crate::changes::choices::{asks_for, put};
 use crate::changes::clerk::{Clerk, has, says, units};
@@ -17,17 +17,19 @@ fn shards_of(item: &Value) -> usize {
 }
 
 fn far(rules: Value) -> Value {
-    with(with(markets([(10, 5), (10, 5)]), json!({"local_regions": false})), rules)
+    with(markets([(10, 5), (10, 5)]), rules)
 }
 
 pub(super) async fn new_regions_are_local_unless_the_item_says_otherwise(shop: Clerk<'_>) {
-    let near = shop.define("near", markets([(10, 5), (10, 5)])).await;
+    let near = shop.define("near", plain_markets([(10, 5), (10, 5)])).await;
     assert_eq!((&near["local_regions"], shards_of(&near)), (&json!(true), 1));
     assert_eq!(shards_of(&shop.define("far", far(json!({}))).await), 2);
     // The request that has created an item stays valid without the setting.
-    assert_eq!(shards_of(&shop.define("far", markets([(10, 5), (10, 5)])).await), 2);
+    assert_eq!(shards_of(&shop.define("far", plain_markets([(10, 5), (10, 5)])).await), 2);
 
-    for (item, rules, shards) in [("cap", json!({}), 1), ("hat", json!({"local_regions": false}), 2)] {
+    for (item, rules, shards) in
+        [("cap", json!({}), 1), ("hat", json!({"local_regions": false}), 2)]
+    {
         shop.define(item, with(json!({"total": 9}), rules)).await;
         let regions = json!({"default": {"quota": 5}, "us": {"quota": 4}});
         says(shop.set_regions(item, regions).await, "20");
@@ -36,8 +38,10 @@ pub(super) async fn new_regions_are_local_unless_the_item_says_otherwise(shop: C
 }
 
 pub(super) async fn local_regions_have_one_limit_through_every_door(shop: Clerk<'_>) {
-    shop.define("cam", with(markets([(10, 0), (10, 0)]), json!({"limit_per_buyer": 2}))).await;
-    shop.define("kit", with(markets([(9, 0), (9, 0)]), json!({"includes": units("cam")}))).await;
+    shop.define("cam", with(plain_markets([(10, 0), (10, 0)]), json!({"limit_per_buyer": 2})))
+        .await;
+    shop.define("kit", with(plain_markets([(9, 0), (9, 0)]), json!({"includes": units("cam")})))
+        .await;
     says(shop.order("three", ann_orders("cam@eu=2 cam@us")).await, "409 buyer-limit");
     let order = shop.sell_in("two", "cam@eu=2").await;
     for is_collapsed in [false, true] {
@@ -48,7 +52,8 @@ pub(super) async fn local_regions_have_one_limit_through_every_door(shop: Clerk<
             says(shop.order("more", ann_orders(lines)).await, "409 buyer-limit");
         }
         shop.fails(&order, "change", json!({"lines": lines_in("cam@us")}), "409 buyer-limit").await;
-        let hold = |key| json!({"op": "place", "item": "cam", "key": key, "buyer": "ann", "region": "us", "quantity": 1});
+        let place = json!({"op": "place", "item": "cam", "buyer": "ann", "region": "us"});
+        let hold = |key| with(place.clone(), json!({"key": key, "quantity": 1}));
         let run = json!({"operations": [hold("a"), hold("b"), hold("c")]});
         says(shop.send(BATCH, "-", run).await, "409 buyer-limit");
 
@@ -75,10 +80,11 @@ pub(super) async fn limit_on_several_shards_must_count_by_region(shop: Clerk<'_>
 
 pub(super) async fn line_names_its_region_unless_the_item_has_a_default(shop: Clerk<'_>) {
     shop.stock("cap=9").await;
-    shop.define("near", markets([(10, 5), (10, 5)])).await;
+    shop.define("near", plain_markets([(10, 5), (10, 5)])).await;
     shop.define("far", far(json!({}))).await;
     for item in ["near", "far"] {
-        let refused = asks_for(shop.order(item, ann_orders(&format!("cap {item}"))).await, "region");
+        let refused =
+            asks_for(shop.order(item, ann_orders(&format!("cap {item}"))).await, "region");
         has(&refused, json!({"line": 1, "item": item}));
         asks_for(shop.take(item, "single", json!({"buyer": "ann"})).await, "region");
         // The key is unused.
@@ -98,7 +104,7 @@ pub(super) async fn floor_is_protected_when_its_call_returns(shop: Clerk<'_>) {
     let in_europe = |units: u64| json!({"buyer": "ann", "region": "eu", "quantity": units});
     for round in 0..4 {
         let item = &format!("cam-{round}");
-        shop.define(item, far(markets([(10, 0), (30, 20)]))).await;
+        shop.define(item, markets([(10, 0), (30, 20)])).await;
         says(shop.take(item, "new", in_europe(21)).await, "409");
 
         let regions = json!({"eu": {"quota": 2}, "us": {"quota": 38, "floor": 38}});

@@ -47,7 +47,7 @@ pub(super) async fn part_takes_the_region_of_its_line_through_every_door(shop: C
 
     let refused = says(shop.order("o4", ann_orders("kit@us")).await, "409 sold-out");
     has(&refused, json!({"item": "cam", "retryable": false}));
-    shop.sell_in("o5", "kit=6").await;
+    shop.sell_in("o5", "kit@eu=6").await;
     assert_eq!(sold_cameras(shop).await, json!([6, 6]));
 }
 
@@ -90,7 +90,7 @@ pub(super) async fn stock_of_a_bundle_counts_the_floors_that_it_can_sell(shop: C
 
 pub(super) async fn limit_of_a_part_counts_in_each_region_also_after_its_collapse(shop: Clerk<'_>) {
     define_kit(shop, 6).await;
-    shop.define("cam", json!({"limit_per_buyer": 1})).await;
+    shop.define("cam", json!({"limit_per_buyer": 1, "limit_per_region": true})).await;
     shop.sell_in("o1", "kit@us").await;
     shop.collapse("cam").await;
     says(shop.order("o2", ann_orders("kit@us")).await, "409 buyer-limit");

@@ -34,7 +34,7 @@ pub(super) async fn all_buckets_stay_at_home(shop: Clerk<'_>) {
     has(&item, json!({"local_regions": true}));
 
     let far = shop.define("far", markets(PLANS)).await;
-    assert_ne!(far["layout"]["buckets"][1]["shard"], *home, "a released call spreads as before");
+    assert_ne!(far["layout"]["buckets"][1]["shard"], *home);
     let late = shop.send("PUT /v1/items/far", "-", json!({"local_regions": true})).await;
     says(late, "422 local_regions");
 }
@@ -108,8 +108,8 @@ pub(super) async fn choice_borrows_before_it_passes_over_an_item(shop: Clerk<'_>
     }
 }
 
-pub(super) async fn limit_counts_in_each_region_and_a_part_across_all(shop: Clerk<'_>) {
-    shop.define_local("cam", PLANS, json!({"limit_per_buyer": 3})).await;
+pub(super) async fn limit_counts_in_each_region_on_request_and_a_part_across_all(shop: Clerk<'_>) {
+    shop.define_local("cam", PLANS, json!({"limit_per_buyer": 3, "limit_per_region": true})).await;
     let order = shop.sell_in("o1", "cam@us=3 cam@eu=3").await;
     shop.fails(&order, "change", final_change("", "cam@us"), "409 buyer-limit").await;
 

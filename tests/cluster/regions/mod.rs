@@ -38,7 +38,7 @@ pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
     local::late_payment_borrows,
     local::two_regions_of_one_order_share_the_last_units,
     local::choice_borrows_before_it_passes_over_an_item,
-    local::limit_counts_in_each_region_and_a_part_across_all,
+    local::limit_counts_in_each_region_on_request_and_a_part_across_all,
     local::orders_stay_editable_through_a_collapse,
     shelf::cancellations_cover_a_counted_shortage_first,
     shelf::item_that_was_counted_gets_regions_and_pre_orders,
@@ -73,8 +73,13 @@ pub(crate) fn lines_in(words: &str) -> Vec<Value> {
     units(words).into_iter().map(with_region).collect()
 }
 
-/// Returns the regions `eu` and `us`, each from its quota and its floor.
-pub(crate) fn markets([eu, us]: [(u64, u64); 2]) -> Value {
+/// Returns the regions `eu` and `us` with their own leaders, each from its quota and its floor.
+pub(crate) fn markets(plans: [(u64, u64); 2]) -> Value {
+    with(plain_markets(plans), json!({"local_regions": false}))
+}
+
+/// As [`markets`], and leaves their shards to the default.
+fn plain_markets([eu, us]: [(u64, u64); 2]) -> Value {
     let plan = |(quota, floor)| json!({"quota": quota, "floor": floor});
     json!({"total": eu.0 + us.0, "regions": {"eu": plan(eu), "us": plan(us)}})
 }

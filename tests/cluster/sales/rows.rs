@@ -41,7 +41,7 @@ async fn only_changes_of_sold_units_make_rows() {
     books.agrees_with_audit(&fleet, "lamp").await;
 
     change(&fleet, &eve, "return", json!({"quantity": 1})).await;
-    assert!(call("", "DELETE /v1/items/lamp").to(&fleet, 1).await.status < 300);
+    assert!(call("", "DELETE /v1/items/lamp?erase_sales=true").to(&fleet, 1).await.status < 300);
     assert_eq!(books.next("", "item buyer units"), ["lamp|eve|-1"], "a deletion returns nothing");
 }
 

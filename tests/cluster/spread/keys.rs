@@ -76,7 +76,11 @@ pub(super) async fn each_key_keeps_its_verdict(shop: Clerk<'_>) {
 pub(super) async fn each_region_keeps_its_limit_and_its_closing(shop: Clerk<'_>) {
     let till = Till::of(shop.fleet, shop.tenant);
     let mut regions = json!({"asia": {"quota": 9}, "eu": {"quota": 9}, "us": {"quota": 9}});
-    till.define("shoe", json!({"total": 27, "limit_per_buyer": 2, "regions": regions})).await;
+    let rules = json!({
+        "total": 27, "limit_per_buyer": 2, "limit_per_region": true,
+        "regions": regions, "local_regions": false,
+    });
+    till.define("shoe", rules).await;
     let take = async |key: &str, region: &str| {
         shop.take("shoe", key, json!({"buyer": "ann", "region": region})).await
     };

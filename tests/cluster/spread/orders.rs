@@ -18,6 +18,7 @@ pub(super) async fn spreading_is_not_retroactive(shop: Clerk<'_>) {
     let paid = shop.sell("o1", "shoe socks").await;
     let held = says(shop.place("o2", "shoe").await, "201");
     let layout = Till::of(shop.fleet, shop.tenant).call("PUT /v1/items/shoe/layout");
+    shop.define("shoe", json!({"local_regions": false})).await;
     let regions = json!({"regions": {"default": {"quota": 2}, "us": {"quota": 4}}});
     says(layout.header("If-Match", "*").json(regions).to(shop.fleet, 1).await, "20");
     shop.audit_shows("shoe", "/buckets/1/available", 4).await;
@@ -40,7 +41,10 @@ pub(super) async fn change_reaches_a_distant_line_once(shop: Clerk<'_>) {
             assert_eq!(lines_of(&changed), "shoe 2/2, boot 1/1");
         }
         shop.does(&order["lines"][0], "return", json!({"quantity": 1})).await;
-        has(&shop.does(&order["lines"][0], "ship", json!({})).await, json!({"shipped": 1}));
+        has(
+            &shop.does(&order["lines"][0], "ship", json!({"shipped": 1})).await,
+            json!({"shipped": 1}),
+        );
         shop.fails(&order, "change", swap("shoe", "boot"), "409 hold-shipped").await;
         assert_eq!(shop.lines(&order).await, "shoe 1/0, boot 1/1");
         shop.does(&order, "change", swap("boot", "")).await;
@@ -98,7 +102,7 @@ pub(super) async fn deleted_line_is_undeliverable(shop: Clerk<'_>) {
         shop.sell_to(&buyer, "waits", "shoe=2").await;
         shop.does(&shop.sell_to(&buyer, "sent", "shoe").await, "ship", json!({})).await;
     }
-    shop.grant("DELETE /v1/items/shoe", Value::Null).await;
+    shop.grant("DELETE /v1/items/shoe?erase_sales=true", Value::Null).await;
     let lost = json!([{"item": "shoe", "quantity": 2}]);
     wait_for("both orders say so", SOON, async || {
         let listed = json!(shop.to_ship(9).await);

@@ -168,6 +168,7 @@ impl Ware {
         } else if self.shape == Shape::Regions {
             let eu = json!({"quota": total - 8, "floor": 4, "buckets": 2});
             body["regions"] = json!({"eu": eu, "us": {"quota": 8, "floor": 2}});
+            body["limit_per_region"] = json!(true);
         }
         (ask, total)
     }
@@ -275,7 +276,9 @@ impl Market {
             }
         }
         wait_for("the item is deleted", SOON, async || {
-            let answer = link.insist(&Ask::new("DELETE", path.clone(), "delete", None)).await;
+            let answer = link
+                .insist(&Ask::new("DELETE", format!("{path}?erase_sales=true"), "delete", None))
+                .await;
             if matches!(answer.status, 200 | 404) { Ok(()) } else { Err(answer.text) }
         })
         .await;

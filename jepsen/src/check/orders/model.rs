@@ -151,11 +151,12 @@ impl<'a> OrderModel<'a> {
     }
 }
 
-/// Returns whether a ship's counts fit the lines that it covers. Without them, those must be as they
-/// were paid, or have no unit left to ship.
+/// Returns whether a ship's counts fit the lines that it covers. Without counts, the lines must be
+/// as they were paid, or have no unit left to ship.
 fn is_parcel_of(goods: &[&LineModel<'_>], line_count: Option<usize>, units: Option<u64>) -> bool {
     if let Some(units) = units {
-        return units == goods.iter().map(|it| it.unshipped + it.with_buyer + it.came_back).sum();
+        let packed = goods.iter().map(|it| it.unshipped + it.with_buyer + it.came_back);
+        return units == packed.sum::<u64>();
     }
     let is_unforeseen = |line: &&LineModel<'_>| {
         line.has_cancelled_units || (line_count.is_none() && line.is_appended && line.unshipped > 0)

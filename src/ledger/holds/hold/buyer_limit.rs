@@ -1,6 +1,6 @@
 //! The limit on units per buyer (`limit_per_buyer`), and `buyer_required`.
 //!
-//! A buyer's unexpired holds and purchases count against the limit. Those of one region are in one
+//! A buyer's unexpired holds and purchases count against the limit. Each region has them in one
 //! slot of one bucket, and a pool has all its buckets on one shard, so the check is local. Regions
 //! on several shards cannot share a limit, so their item needs `limit_per_region`.
 //! `holds/slot/buyer_counts.rs` keeps the counts.

@@ -11,11 +11,10 @@ use crate::holds::item::StoredItem;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::pool::PlannedUnits;
 use crate::holds::record::{EXTENSIONS_MAX, HoldRecord, RecordStatus};
-use crate::shop::cart::BundleRole;
 use crate::validate::{Checked, refuse};
 use crate::{
-    BucketRef, Choice, DEFAULT_REGION, Demand, HoldTerms, ItemRef, Ledger, Mode, PauseReason,
-    PlaceRef, Refusal, RegionOrdinal, Rule, ScopeRef, UnixMs, validate,
+    BucketRef, Demand, HoldTerms, ItemRef, Ledger, Mode, PauseReason, PlaceRef, Refusal,
+    RegionOrdinal, Rule, ScopeRef, UnixMs, validate,
 };
 
 /// The bucket and slot that own a placement key.
@@ -105,26 +104,6 @@ impl Ledger {
         let Some(bucket) = owner else { return refuse(Refusal::NotOwner) };
         let known = self.known_placement(bucket, hashes, buyer, key);
         Ok((bucket.location_of(hashes, known), item, bucket))
-    }
-
-    /// Refuses a new hold that would take a named region's units, and its floor, unasked. A part
-    /// cannot name a region, and a renewal must repeat its first request.
-    #[inline]
-    pub(crate) fn check_region_is_named(
-        &self,
-        place: PlaceRef<'_>,
-        item: &StoredItem,
-    ) -> Checked<()> {
-        if place.region.is_some() || item.record.regions.len() == 1 || item.is_collapsed() {
-            return Ok(());
-        }
-        let has_default = item.region(None).is_some_and(|region| &*region.name == DEFAULT_REGION);
-        let is_part = place.options.bundle.as_deref() == Some(&BundleRole::Part);
-        let is_repeat = place.options.renews.is_some() || place.options.paid;
-        if has_default || is_part || is_repeat || !self.follows(Rule::LineNamesRegion) {
-            return Ok(());
-        }
-        refuse(Refusal::Undecided(Choice::Region))
     }
 
     /// Refuses if the item is paused or closed, or the region is closed.

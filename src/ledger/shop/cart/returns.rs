@@ -146,7 +146,7 @@ impl Ledger {
         if is_returned || !self.follows(Rule::KeptGoodsKeepTheirVouchers) {
             return Ok(());
         }
-        let lines = self.view_of(cart).lines();
+        let lines = self.full_view(cart).lines();
         let lines = lines.iter().filter_map(|line| self.line_hold(line));
         let records = Vec::from_iter(lines.map(|line| line.record).chain([cart.record]));
         let is_kept =

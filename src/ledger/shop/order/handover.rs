@@ -129,8 +129,8 @@ fn check_only_exchanged_units(
 ) -> Checked<()> {
     let lines = order.whole_lines().iter().filter(|line| line.item == bundle.item.record.name.item);
     let units = lines.map(|line| line.quantity).fold(0, u64::saturating_add);
-    let rule = "must have no more units of this bundle than `returns`, because those keep the parts \
-                that it no longer includes. Put further units into an order of their own";
+    let rule = "must have no more units of this bundle than `returns`, because those keep its \
+                former parts. Put further units into an order of their own";
     require(units <= returned.quantity || order.options.paid, "lines", rule)
 }
 
@@ -294,7 +294,7 @@ impl Ledger {
         if !bundle.record.has_bundle_parts() || !self.follows(Rule::ExchangeKeepsParts) {
             return None;
         }
-        let parts = self.view_of(bundle).bundle_parts().into_iter().filter_map(|part| {
+        let parts = self.full_view(bundle).bundle_parts().into_iter().filter_map(|part| {
             let name = &self.live_item(part.site.bucket.item_ref())?.record.name;
             Some(BundlePart { item: name.item.clone(), quantity: part.each })
         });

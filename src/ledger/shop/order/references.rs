@@ -116,6 +116,7 @@ impl Ledger {
             }
             let Some(book) = buckets.get_mut(&first_bucket(key)) else { continue };
             book.belongs_to(&item.record.name);
+            context.shipping.uncount(book.key);
             let shares =
                 book.records().map(|(at, head)| ReferenceShare::of(at, &head, &context.hasher));
             let keys = BlockSet::from_iter(shares.flat_map(ReferenceShare::keys));

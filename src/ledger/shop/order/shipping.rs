@@ -79,7 +79,7 @@ impl OrderRef<'_> {
         Ok(all)
     }
 
-    /// Returns whether the `covered` lines have changed in a way that the shipment does not compare.
+    /// Returns whether the `covered` lines have a change that the shipment does not compare.
     fn lacks_counts(self, ship: &Ship, covered: &[OrderedLine<'_>]) -> bool {
         if ship.unit_count.is_some() {
             return false;

@@ -26,7 +26,7 @@ use crate::{
 pub(crate) struct ShippingIndex {
     /// The orders to ship of each book.
     orders: BTreeMap<BucketRef, BlockSet<OrderPosition>>,
-    /// The orders to judge. The carts of lines get here too, and are skipped then.
+    /// The orders to judge. Other holds get here too, and are skipped then.
     noted: Vec<NotedOrder>,
     /// The number of records with units to ship that are no lines, for each bucket that has some.
     unlisted: BTreeMap<BucketRef, u64>,
@@ -60,10 +60,15 @@ impl ShippingIndex {
         is_book: bool,
         has_begun: bool,
     ) {
-        let (head, began) = match record.parts.get() {
+        let line = record.parts.get::<LinePart>();
+        if line.is_none() && !is_book {
+            self.count_unlisted(at.bucket, has_begun);
+        }
+        let (head, began) = match line {
             Some(LinePart { cart, .. }) => (cart.address(), ShippingChange::LineBegan),
-            None if is_book => (at, ShippingChange::HeadBegan),
-            None => return self.count_unlisted(at.bucket, has_begun),
+            // A record without parts is a single hold.
+            None if record.parts.is_empty() => return,
+            None => (at, ShippingChange::HeadBegan),
         };
         let change = if has_begun { began } else { ShippingChange::Ceased };
         self.noted.push(NotedOrder { head, change });
@@ -75,6 +80,11 @@ impl ShippingIndex {
         if *count == 0 {
             self.unlisted.remove(&bucket);
         }
+    }
+
+    /// Ends the count of a loaded bucket that has turned out to be a book.
+    pub(super) fn uncount(&mut self, book: BucketRef) {
+        self.unlisted.remove(&book);
     }
 
     /// Notes an order whose distant lines have changed, so that all its lines are read again.

@@ -51,7 +51,11 @@ impl Ledger {
     pub(crate) fn check_departure_of_hold(&self, ship: &Ship, hold: &HoldRef<'_>) -> Checked<()> {
         let mut sales = vec![*hold];
         if ship.with_lines {
-            let lines = self.view_of(hold).lines();
+            let view = self.full_view(hold);
+            let mut lines = view.lines();
+            if hold.record.is_line() {
+                lines.extend(view.bundle_parts().into_iter().map(|part| view.line_of(part)));
+            }
             sales.extend(lines.iter().filter_map(|line| self.line_hold(line)));
         }
         let is_changed = sales.iter().any(|sale| sale.record.has_cancelled_goods());

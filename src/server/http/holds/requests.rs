@@ -211,7 +211,7 @@ pub(crate) struct ShipRequest {
     /// answer is `409 order-changed`. Needs `line_count`.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     unit_count: Option<u64>,
-    /// True if the units have left although the shelf lacks them. `shipped` says so too.
+    /// True if the units have left although the shelf lacks them.
     have_left: Option<bool>,
 }
 
@@ -315,7 +315,7 @@ macro_rules! operations {
                 /// answer is `409 order-changed`. Needs `line_count`.
                 #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
                 unit_count: Option<u64>,
-                /// True if the units have left although the shelf lacks them. `shipped` says so too.
+                /// True if the units have left although the shelf lacks them.
                 have_left: Option<bool>,
             },
             /// Records a paid sale. Needs the scope `configure` too.

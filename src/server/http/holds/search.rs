@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use holdfast_ledger::{BucketId, HoldSearch, ItemName, Query, SearchPoint, ShardId};
 
 use super::bodies::{HoldBody, HoldPage};
-use super::{LIST_PARAMETERS, state_of};
+use super::list::{LIST_PARAMETERS, state_of};
 use crate::http::door::scans::wait_to_scan;
 use crate::http::items::spread;
 use crate::http::problem::HttpError;

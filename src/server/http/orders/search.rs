@@ -9,8 +9,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::http::door::scans::wait_to_scan;
+use crate::http::holds::NOTE_BYTES_MAX;
 use crate::http::holds::bodies::HoldBody;
-use crate::http::holds::{NOTE_BYTES_MAX, lists_sales};
+use crate::http::holds::list::lists_sales;
 use crate::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;

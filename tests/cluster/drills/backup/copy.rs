@@ -26,7 +26,7 @@ async fn closed_copy_shows_a_deleted_item_sells_nothing_and_sends_no_webhook() {
     }
     let before = job.catch_up().await["to"].as_str().expect("a time").to_owned();
     wait_for("the item is deleted", SOON, async || {
-        let answer = call("", "DELETE /v1/items/gig").to(&fleet, 1).await;
+        let answer = call("", "DELETE /v1/items/gig?erase_sales=true").to(&fleet, 1).await;
         if matches!(answer.status, 200 | 404) { Ok(()) } else { Err(answer.text) }
     })
     .await;

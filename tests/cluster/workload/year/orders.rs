@@ -249,8 +249,11 @@ impl Year {
             is_owed(lines) && shelves.iter().all(|&(good, shelf)| shelf >= needed(good))
         })?;
         // The shop repeats this call, also after later changes.
-        let line_count = (self.shards == 1 && self.has_version_8).then(|| self.line_count(order));
-        for at in self.act_on_order(order, "ship", json!({"line_count": line_count})).await {
+        let id = self.id_of(&self.purchases[order]).expect("an order");
+        let now = self.link.read(&hold_path(&id)).await.body;
+        let counts = json!({"line_count": now["line_count"], "unit_count": now["unit_count"]});
+        let body = if self.has_version_8 { counts } else { json!({}) };
+        for at in self.act_on_order(order, "ship", body).await {
             self.pack(at, self.sales[at].to_ship());
         }
         Some(())

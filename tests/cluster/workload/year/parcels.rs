@@ -95,8 +95,9 @@ impl Year {
 
     /// Sends everything that a cart still owes. For a night or a ticket, that is the check-in.
     pub(super) async fn ship_cart(&mut self) -> Option<()> {
+        let is_as_paid = |sale: &Sale| sale.owed + sale.shipped == sale.hold.quantity;
         let stocked = self.goods(|good| good != Good::Voucher && self.has_on_shelf(good, 2));
-        let cart = self.pick_cart(|sale| stocked.contains(&sale.good))?;
+        let cart = self.pick_cart(|sale| stocked.contains(&sale.good) && is_as_paid(sale))?;
         cart.clone().for_each(|at| self.pack(at, self.sales[at].owed));
         let id = self.sales[cart.start].hold.id.clone();
         let first_forgotten = cart.min_by_key(|at| self.sales[*at].kept_until)?;

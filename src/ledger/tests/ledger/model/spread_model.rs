@@ -61,6 +61,8 @@ pub(crate) struct Life {
     pub(crate) lowering: Option<(String, Change, i64, Option<usize>)>,
     pub(crate) receipts: Vec<(String, Change)>,
     pub(crate) gone: bool,
+    /// The units that bucket 0 keeps for the floor of bucket 2.
+    pub(crate) pledged: i64,
 }
 
 #[derive(Default)]
@@ -104,11 +106,16 @@ impl Life {
             return 0;
         }
         let first = &self.buckets[0];
-        (*units).min(first.available).min((first.units() - first.floor.max(0)).max(0))
+        let above_floor = first.available.min(first.units() - first.floor.max(0));
+        (*units).min(above_floor - self.pledged).max(0)
+    }
+
+    fn off_sale(&self, bucket: usize) -> i64 {
+        self.earmarked(bucket) + if bucket == 0 { self.pledged } else { 0 }
     }
 
     pub(crate) fn sellable(&self, bucket: usize) -> i64 {
-        self.buckets[bucket].available - self.earmarked(bucket)
+        self.buckets[bucket].available - self.off_sale(bucket)
     }
 
     fn item(&self, mark: &str) -> Reply {
@@ -209,11 +216,12 @@ impl Life {
         let region = |bucket: usize| self.buckets.get(bucket).map(|b| b.region);
         let same = region(from) == region(to);
         let knows = to < known && to != from && same == requested.same_region;
-        let stays = self.buckets[from].units() - self.earmarked(from) - units;
-        let sellable = self.sellable(from);
+        let pledged = if (from, to) == (0, 2) { self.pledged.min(units) } else { 0 };
+        let stays = self.buckets[from].units() - self.off_sale(from) - (units - pledged);
+        let sellable = self.sellable(from) + pledged;
         let b = &mut self.buckets[from];
         let under_way: i64 = b.pairs.iter().map(|pair| pair[0] - pair[2]).sum();
-        let short = (b.floor.max(0) - stays.max(0)).max(0);
+        let short = if units == pledged { 0 } else { (b.floor.max(0) - stays.max(0)).max(0) };
         let right = knows
             && b.pair(to)[0] == requested.if_sent as i64
             && under_way + units <= requested.bound as i64
@@ -223,6 +231,7 @@ impl Life {
             return no("transfer-refused");
         }
         let floor = short.min(units);
+        self.pledged -= pledged;
         b.available -= units;
         b.floor -= floor;
         let pair = b.pair(to);

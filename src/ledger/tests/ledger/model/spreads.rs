@@ -177,6 +177,7 @@ impl World {
             lowering: None,
             receipts: Vec::new(),
             gone: false,
+            pledged: 2,
         });
         let spread = DefineSpread { define, shards: places };
         let created = format!("item total={TOTAL} open created");

@@ -111,7 +111,7 @@ fn full_order_advises_a_second_one_and_still_ships_and_comes_back() {
     let answers = shop.apply(changes.clone());
     assert!(matches!(answers[29], Answer::Hold { .. }));
     assert!(format!("{:?}", answers[39]).contains("second order"));
-    shop.grant(ship_order(&order, None));
+    shop.grant(shop.parcel(&order));
     for command in [take_back(order.id, None, PARCEL), changes[0].clone()] {
         shop.grant(command.clone());
         assert!(matches!(shop.send(command), Answer::Hold { replayed: true, .. }));

@@ -14,18 +14,25 @@ fn shop_of(version: SchemaVersion) -> OrderShop {
     OrderShop::of_version(version, 5, &unlimited())
 }
 
+/// Returns the home shard of a shop that has two, without any item.
+fn home_of_two(version: SchemaVersion) -> OrderShop {
+    let shard = |id| Ledger::founded(id, kit::settings(2), HomeRule::Tenant);
+    OrderShop::around(shard(shard(ShardId(0)).homes().of(named("cam").borrowed())), version)
+}
+
 impl OrderShop {
     fn switch_to_newest(&mut self) {
         self.version = SchemaVersion::NEWEST;
         self.send(Command::Advance);
     }
 
-    /// Defines `cam` with 5 units and a floor of 3 in each of `eu` and `us`, the latter on a shard.
-    fn define_cam(&mut self, shard_of_us: u16, definition: Definition) -> Answer {
-        self.ledger.context.settings.shards = 2;
-        let define = Define { name: named("cam"), total: Some(10), definition, ..Define::default() };
+    /// Defines `cam` with 5 units and a floor of 3 in each of `eu` and `us`, which may be distant.
+    fn define_cam(&mut self, distance_of_us: u16, definition: Definition) -> Answer {
+        let home = self.ledger.context.shard.0;
+        let define =
+            Define { name: named("cam"), total: Some(10), definition, ..Define::default() };
         let mut spread = DefineSpread { define, ..DefineSpread::default() };
-        for (region, shard) in [("eu", 0), ("us", shard_of_us)] {
+        for (region, shard) in [("eu", home), ("us", (home + distance_of_us) % 2)] {
             let plan = RegionPlan { quota: 5, floor: 3, buckets: 1 };
             spread.define.regions.insert(region.into(), plan);
             spread.shards.insert(region.into(), vec![ShardId(shard)]);
@@ -35,7 +42,8 @@ impl OrderShop {
 
     /// Returns Ann's order of one `cam` in each of these regions.
     fn cams(&self, regions: &[&str]) -> CartOrder {
-        let in_region = |region: &&str| Place { region: Some((*region).into()), ..line("ann", "cam") };
+        let in_region =
+            |region: &&str| Place { region: Some((*region).into()), ..line("ann", "cam") };
         CartOrder { lines: regions.iter().map(in_region).collect(), ..self.order("ann", "") }
     }
 
@@ -49,7 +57,15 @@ impl OrderShop {
         let counted = Some(CountedUnits { on_hand, shipped: 0 });
         let report = ShelfReport { counted, allowance: None };
         let (key, reason) = (self.key(), "count".into());
-        let count = Count { name, key, reason, if_revision, report, shipped_elsewhere: None, promised_elsewhere: None };
+        let count = Count {
+            name,
+            key,
+            reason,
+            if_revision,
+            report,
+            shipped_elsewhere: None,
+            promised_elsewhere: None,
+        };
         assert!(matches!(self.send(Command::Count(count)), Answer::Item { .. }));
     }
 }
@@ -131,16 +147,16 @@ fn late_payment_counts_its_lines_and_the_buyers_sales_of_all_regions() {
 
 #[test]
 fn limit_on_several_shards_comes_to_say_that_it_counts_in_each_region() {
-    let choice = |version| choice_of(&shop_of(version).define_cam(1, limit_of(1)));
+    let choice = |version| choice_of(&home_of_two(version).define_cam(1, limit_of(1)));
     let expected = [None, Some(Choice::LimitPerRegion)];
     assert_eq!(before_and_with(Rule::LimitCoversRegions, choice), expected);
 
-    for (shard_of_us, marked) in [(0, None), (1, Some(true))] {
-        let mut shop = shop_of(SchemaVersion(11));
-        shop.define_cam(shard_of_us, limit_of(1));
+    for (distance_of_us, marked) in [(0, None), (1, Some(true))] {
+        let mut shop = home_of_two(SchemaVersion(11));
+        shop.define_cam(distance_of_us, limit_of(1));
         shop.switch_to_newest();
         assert_eq!(shop.settings_of_cam().limit_per_region, marked);
-        assert_eq!(choice_of(&shop.define_cam(shard_of_us, limit_of(1))), None);
+        assert_eq!(choice_of(&shop.define_cam(distance_of_us, limit_of(1))), None);
     }
 }
 
@@ -164,7 +180,7 @@ fn line_comes_to_need_a_region_and_an_earlier_order_is_repeated_and_renewed() {
 #[test]
 fn new_item_comes_to_keep_a_distant_floor_off_sale() {
     let on_sale = |version| {
-        let mut shop = shop_of(version);
+        let mut shop = home_of_two(version);
         shop.define_cam(1, unlimited());
         shop.free("cam")
     };
@@ -173,12 +189,12 @@ fn new_item_comes_to_keep_a_distant_floor_off_sale() {
 
 #[test]
 fn item_comes_to_remember_whether_its_regions_are_local() {
-    for (shard_of_us, wish, stored) in [(0, None, true), (1, Some(false), false)] {
+    for (distance_of_us, wish, stored) in [(0, None, true), (1, Some(false), false)] {
         let setting = |version| {
-            let mut shop = shop_of(version);
+            let mut shop = home_of_two(version);
             let mut definition = unlimited();
             definition.settings.local_regions = wish;
-            shop.define_cam(shard_of_us, definition);
+            shop.define_cam(distance_of_us, definition);
             shop.settings_of_cam().local_regions
         };
         assert_eq!(before_and_with(Rule::RegionsAreLocalByDefault, setting), [None, Some(stored)]);
@@ -193,7 +209,12 @@ fn exchange_comes_to_keep_the_parts_that_were_bought() {
         let order = shop.sell("ann", "season");
         let definition = bundle_of(&[("a", 1), ("c", 1)]);
         let (name, sold_keep_parts) = (named("season"), true);
-        shop.send(Command::Define(Define { name, definition, sold_keep_parts, ..Define::default() }));
+        shop.send(Command::Define(Define {
+            name,
+            definition,
+            sold_keep_parts,
+            ..Define::default()
+        }));
         let mut gift = shop.order("bob", "season");
         let hold = shop.lines(&order)[0].id;
         let returned = ReturnedUnits { hold, quantity: 1, ..ReturnedUnits::default() };
@@ -206,4 +227,25 @@ fn exchange_comes_to_keep_the_parts_that_were_bought() {
         ["a", "b", "c"].map(|item| shop.free(item))
     };
     assert_eq!(before_and_with(Rule::ExchangeKeepsParts, free), [[4, 5, 4], [4, 4, 5]]);
+}
+
+/// A replica without callers builds no views for answers, and must decide alike without them.
+#[test]
+fn follower_refuses_the_same_calls_on_a_cart() {
+    let mut shop = shop_of(SchemaVersion::NEWEST);
+    let mut card = unlimited();
+    card.settings.ships = Some(false);
+    shop.define("card", Some(9), card);
+    let mut cart = shop.order("ann", "b*2 card");
+    cart.cart.name = named("a");
+    let cart = shop.grant(cart.whole());
+    shop.grant(pay(&cart));
+    let goods = shop.lines(&cart)[0].id;
+    shop.grant(take_back(goods, Some(1), RESTOCK));
+    let whole = Ship { hold: cart.id, tenant: "t".into(), with_lines: true, ..Ship::default() };
+    assert_eq!(choice_of(&shop.send(Command::Ship(whole))), Some(Choice::ShippedUnits));
+
+    shop.grant(ship(goods, 1));
+    let all = take_back(cart.id, None, ReturnOptions { lines: true, ..RESTOCK });
+    assert_eq!(choice_of(&shop.send(all)), Some(Choice::ReturnedLines));
 }

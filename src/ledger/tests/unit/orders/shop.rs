@@ -104,6 +104,7 @@ impl OrderShop {
         let [loaded, running] =
             [&follower, &self.ledger].map(|it| it.unshipped_orders("t", None, 1));
         assert_eq!(loaded.orders, running.orders);
+        assert_eq!(follower.unshipped_holds("t"), self.ledger.unshipped_holds("t"));
         follower.context.one_by_one = true;
         [&mut follower, &mut self.ledger].into_iter().for_each(Ledger::record_events);
         let answers = entry.replicate(&mut self.ledger, &mut follower);
@@ -255,6 +256,20 @@ impl OrderShop {
     #[track_caller]
     pub(super) fn changed(&mut self, order: &HoldView, returns: &str, lines: &str) -> HoldView {
         self.grant(self.change(order, returns, lines).into())
+    }
+
+    /// Returns the shipment of all that a sale has now, whatever the shelf says.
+    pub(super) fn parcel(&self, sale: &HoldView) -> Command {
+        let now = self.read(sale.id);
+        let mut ship =
+            Ship { hold: sale.id, tenant: "t".into(), have_left: true, ..Ship::default() };
+        if now.is_order() {
+            ship.line_count = Some(now.sites().count());
+            ship.unit_count = Some(HoldView::unit_count(&self.lines(&now)));
+        } else {
+            ship.shipped = Some(now.shippable());
+        }
+        Command::Ship(ship)
     }
 
     /// Returns a figure of each line that an order has now.

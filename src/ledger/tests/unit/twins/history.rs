@@ -219,7 +219,10 @@ impl Market {
         match goods {
             Goods::Plain | Goods::Hall => new.limit_per_buyer = self.chance(2).then_some(8),
             Goods::Spread => settings.sold_retention_ms = Some(self.below(3) * 9_000_000),
-            Goods::Regions => new.buyer_required = true,
+            Goods::Regions => {
+                new.buyer_required = true;
+                settings.limit_per_region = Some(true);
+            }
             Goods::Local => settings.local_regions = Some(true),
             Goods::Window => {
                 (new.opens_at, new.closes_at) = (soon, Some(UnixMs(self.now + 15_000)))

@@ -123,9 +123,7 @@ impl CameraShop {
             Call::Change(at, back, wishes) => self.change(head(at), *back, wishes),
             Call::Confirm(at) => pay(head(at)),
             Call::Release(at) => cancel(head(at)),
-            Call::Ship(at) => {
-                ship_order(head(at), head(at).is_order().then(|| head(at).sites().count()))
-            }
+            Call::Ship(at) => self.shop.parcel(head(at)),
             Call::Return(back) => Command::Return(Return {
                 hold: self.returned(*back).hold,
                 tenant: "t".into(),
