@@ -21,6 +21,9 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "pause_item" => typed(client.pause_item(name, until).await),
         "resume_item" => typed(client.resume_item(name, until).await),
         "close_item" => typed(client.close_item(name, until).await),
+        "delete_item" if options.erase_sales => {
+            typed(client.delete_item_and_sales(name, until).await)
+        }
         "delete_item" => typed(client.delete_item(name, until).await),
         "adjust" | "set_total" => adjust(client, call).await.map_or_else(failed, |adjusted| {
             let mut result = json!(adjusted);

@@ -70,6 +70,8 @@ struct Options {
     confirm: Option<bool>,
     restock: Option<bool>,
     after_shipment: bool,
+    have_left: bool,
+    erase_sales: bool,
     only_free: bool,
     protect: bool,
     shipped: Option<u64>,

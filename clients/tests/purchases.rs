@@ -49,7 +49,11 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "orders_to_ship" => typed(client.orders_to_ship().collect().await),
         "ship" if call.target.is_object() => {
             let order = Reservation::deserialize(&call.target).expect("the target is an order");
-            done(client.ship_order(&order, until).await)
+            if options.have_left {
+                done(client.ship_order_that_has_left(&order, until).await)
+            } else {
+                done(client.ship_order(&order, until).await)
+            }
         }
         "ship" if options.lines == true => match options.shipped {
             Some(shipped) => done(client.ship_up_to(name, shipped, until).await),

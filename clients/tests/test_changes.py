@@ -166,6 +166,21 @@ def test_parcel_with_a_cancelled_unit_is_refused(shop_node, language):
     assert has(refused["problem"], {"errors": [{"field": "unit_count"}]}), refused
 
 
+@each_language
+def test_pre_order_neither_ships_nor_is_erased_unasked(shop_node, language):
+    shop = Shop(shop_node, 0)
+    shop.client.set_allowance(shop.client.stock(["x"])["x"], 9, key="a", reason="pre-orders")
+    for key in ["sent", "erased"]:
+        buy(shop.client, X, key=key)
+    packed, _ = run(shop, language, call("orders_to_ship"))
+    refused = run(shop, language, call("ship", packed))
+    assert has(refused, {"outcome": "refused", "problem": {"reason": "have-left"}}), refused
+    assert run(shop, language, call("ship", packed, have_left=True))["outcome"] == "done"
+
+    assert has(run(shop, language, call("delete_item", "x")), {"reason": "choice-required"})
+    assert run(shop, language, call("delete_item", "x", erase_sales=True)) is None
+
+
 @pytest.mark.parametrize(
     ("mishaps", "units"),
     [("cancel", 2), ("cancel ship", 2), ("ship crash", 3), ("add", 4), ("cancel " * 3, 0)],

@@ -90,7 +90,7 @@ fn collapsed_item_is_imported_exported_and_counted_like_any_other() {
 #[test]
 fn edit_change_and_exchange_keep_the_buyers_region() {
     with_node(|url| {
-        run(url, &format!("{CREATE} --limit-per-buyer 2"), 0);
+        run(url, &format!("{CREATE} --limit-per-buyer 2 --limit-per-region"), 0);
         run(url, "item create sock --total 9", 0);
         run(url, "item collapse x", 0);
         run(url, "order place --buyer ann --reference o --region us --line x=1", 0);

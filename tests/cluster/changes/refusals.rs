@@ -158,7 +158,7 @@ pub(super) async fn order_has_at_most_100_lines(shop: Clerk<'_>) {
     has(&shop.does(&order, "change", swap("", "mug")).await, json!({"line_count": 100}));
     shop.does(&order, "change", swap("pen", "")).await;
     shop.has_sold("mug=99 pen=99").await;
-    shop.does(&order, "ship", json!({"line_count": 100})).await;
+    shop.ships(&order).await;
     shop.does(&order, "return", json!({"after_shipment": true})).await;
     shop.has_sold("mug=0 pen=0").await;
 }
@@ -175,7 +175,7 @@ pub(super) async fn order_without_room_still_comes_back(shop: Clerk<'_>) {
     let refused = says(send(made).await, "422");
     assert!(refused.to_string().contains("second order"), "{refused}");
     has(&says(send(0).await, "200"), json!({"changes": made}));
-    shop.does(&order["lines"][0], "ship", json!({})).await;
+    shop.does(&order["lines"][0], "ship", json!({"shipped": 50 - made})).await;
     for body in [json!({}), json!({"after_shipment": true})] {
         shop.does(&order, "return", body).await;
     }

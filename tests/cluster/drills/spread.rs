@@ -256,8 +256,8 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     assert_eq!(resumed.status, 200, "{resumed:?}");
 
     let delete = async |id: usize| {
-        let sent = fleet.caller(id).send("DELETE", "/v1/items/ticket", &[], None).await;
-        sent.expect("an answer")
+        let path = "/v1/items/ticket?erase_sales=true";
+        fleet.caller(id).send("DELETE", path, &[], None).await.expect("an answer")
     };
     let held = delete(3).await;
     assert_eq!((held.status, held.slug()), (409, "stock-committed"), "{held:?}");
