@@ -2118,7 +2118,8 @@ class _BaseClient(ABC):
         `place_order`. The order keeps its id.
 
         `Refused` is final for the key, so a surcharge can be paid back. An outage, a pause or a
-        bad token is `Unknown`: repeat the call unchanged.
+        bad token is `Unknown`: repeat the call unchanged. A line that lacks its region is `Unknown`
+        too, and can be completed under the same key.
         """
         returned = functools.partial(_sold_units, owners=("item", "hold"))
         lists = ("returns", returns, returned), ("lines", lines, _order_line)

@@ -224,6 +224,8 @@ pub enum Choice {
     HaveLeft,
     /// The buyer's region, on an item without a default one.
     Region,
+    /// The region in which a bundle takes a part that has floors.
+    PartRegion,
     /// Whether a buyer may have the limit in each region.
     LimitPerRegion,
     /// Whether a deletion erases sales that have not shipped.

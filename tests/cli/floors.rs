@@ -69,8 +69,6 @@ fn bundle_without_its_parts_regions_gets_a_warning_and_the_commands_that_mend_it
         let order = run(url, "order place --buyer ann --region us --line kit=1", 0);
         assert_eq!(order["lines"][1]["region"], "us");
 
-        let warning = stderr(url, "item set x --limit-per-buyer 1 --buyer-required", 0);
-        assert!(warning.contains(r#"counts in each region of the bundle "kit""#), "{warning}");
         let regions = "item regions kit --set default=9 --set eu=0 --set us=0 --set uk=0";
         let warning = stderr(url, regions, 0);
         assert!(warning.contains(r#"for buyers in "uk""#), "{warning}");

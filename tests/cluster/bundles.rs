@@ -258,7 +258,7 @@ async fn rules_of_a_part_apply_to_its_bundle() {
 }
 
 async fn floors_of_other_regions_are_not_offered(fleet: &Fleet) {
-    let regions = json!({"eu": {"quota": 2, "floor": 2}, "us": {"quota": 8, "floor": 7}});
+    let regions = json!({"eu": {"quota": 2}, "us": {"quota": 8, "floor": 7}});
     fleet.put_item("console", &json!({"total": 10, "regions": regions})).await;
     fleet.put_item("weekend", &json!({"total": 99, "includes": [{"item": "console"}]})).await;
     wait_for("the quota arrives", SOON, async || {

@@ -22,7 +22,7 @@ pub(super) async fn warn_of_item(client: &Client, item: &Value, console: Console
 /// Compares an item's regions with those of its parts, and of the bundles that include it.
 pub(super) async fn warn(client: &Client, item: &ItemInfo, console: Console) {
     let compare = |bundle: &ItemInfo, part: &ItemInfo| {
-        for warning in [floor_warning(bundle, part), limit_warning(bundle, part)].iter().flatten() {
+        if let Some(warning) = floor_warning(bundle, part) {
             console.message(&format!("warning: {warning}"));
         }
     };
@@ -44,23 +44,26 @@ fn floor_warning(bundle: &ItemInfo, part: &ItemInfo) -> Option<String> {
     if part.regions.len() == 1 || part.collapsed {
         return None;
     }
+    let first = &part.default_region;
+    let has_floor = part.regions.get(first).is_some_and(|region| region.floor > 0);
+    let verb =
+        if has_floor && first != DEFAULT_REGION { "is refused, as it takes" } else { "takes" };
     let takes = format!(
-        "the bundle {:?} takes {:?} from its default region {:?}",
-        bundle.item, part.item, part.default_region
+        "the bundle {:?} {verb} {:?} from its default region {first:?}",
+        bundle.item, part.item
     );
     if !is_on_one_shard(part) {
         return Some(format!(
             "{takes} for every buyer, and cannot sell the floors of its other regions. To sell \
-             those, order the part as a line of its own with a region, or include an item that \
-             was created with --local-regions"
+             those, order the part as a line of its own with a region, or include an item with \
+             local regions"
         ));
     }
     // Callers that name no region get each item's default one, with or without a bundle.
     let named = Vec::from_iter(bundle.regions.keys().filter(|name| *name != DEFAULT_REGION));
     if named.is_empty() {
         return Some(format!(
-            "{takes} for every buyer, even from that region's floor, because the bundle has no \
-             regions. {}",
+            "{takes} for every buyer, because the bundle has no regions. {}",
             advice_to_add_regions(bundle, part)
         ));
     }
@@ -69,8 +72,8 @@ fn floor_warning(bundle: &ItemInfo, part: &ItemInfo) -> Option<String> {
         return None;
     }
     Some(format!(
-        "{takes} for buyers in {}, even from that region's floor. Give the part the bundle's \
-         regions with `holdfast item regions {} --set …`",
+        "{takes} for buyers in {}. Give the part the bundle's regions with \
+         `holdfast item regions {} --set …`",
         listed(lacking.iter().map(|name| format!("{name:?}"))),
         shell_quote(&part.item)
     ))
@@ -91,18 +94,4 @@ fn advice_to_add_regions(bundle: &ItemInfo, part: &ItemInfo) -> String {
         "Give it the part's regions, and send the buyer's region on its lines:\n  \
          holdfast item set {name} --local-regions\n  holdfast item regions {name} {regions}"
     )
-}
-
-/// Warns if a buyer gets a part's limit once in each of the bundle's regions.
-fn limit_warning(bundle: &ItemInfo, part: &ItemInfo) -> Option<String> {
-    let is_shared = |name: &String| *name != part.default_region && part.regions.contains_key(name);
-    let counts_by_region =
-        bundle.regions.len() > 1 && is_on_one_shard(part) && bundle.regions.keys().any(is_shared);
-    (part.limit_per_buyer.is_some() && counts_by_region).then(|| {
-        format!(
-            "the limit per buyer of {:?} counts in each region of the bundle {:?}. For one limit \
-             in all regions, put it on a part without regions",
-            part.item, bundle.item
-        )
-    })
 }

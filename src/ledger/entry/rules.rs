@@ -235,7 +235,7 @@ rules! {
         EmptyShelfShipsNothing,
         /// Before, every limit counted within a region, and no item said so.
         LimitCoversRegions,
-        /// Before, a line without a region took the first region of any item.
+        /// Before, a line or a part without a region took the first region of any item.
         LineNamesRegion,
         /// Before, a new item's stock was for sale in bucket 0 until it had reached its floors.
         NewFloorsArePledged,

@@ -30,7 +30,7 @@ async fn open_pre_orders(shop: Clerk<'_>, item: &str) {
 
 pub(super) async fn changed_order_ships_only_with_its_counts(shop: Clerk<'_>) {
     shop.stock("plate=20 cap=9 card=9").await;
-    shop.define("far", json!({"total": 20, "buckets": 2})).await;
+    shop.spread("far", json!({})).await;
     for (number, returns, lines) in [("o1", "plate", ""), ("o2", "", "cap"), ("o3", "far", "")] {
         let order = shop.sell(number, "plate=3 far=3").await;
         let changed = shop.does(&order, "change", swap(returns, lines)).await;

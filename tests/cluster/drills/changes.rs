@@ -51,11 +51,14 @@ impl ChangeRace {
 
         let wish = with(swap(lamp, &format!("{lamp} cap")), json!({"final": dice.chance(50)}));
         let (change, ships) = (act(&order, "change", "c1", wish), dice.chance(50));
-        let other = match ships {
-            true => act(&order, "ship", "-", json!({"line_count": 2, "unit_count": 2})),
-            false => act(&order, "return", "cancel", json!({})),
-        };
-        let (changed, _) = tokio::join!(link.insist(&change), rival.enforce(&other));
+        let parcel =
+            |units| act(&order, "ship", "-", json!({"line_count": 2, "unit_count": units}));
+        let other = if ships { parcel(2) } else { act(&order, "return", "cancel", json!({})) };
+        let (changed, first) = tokio::join!(link.insist(&change), rival.insist(&other));
+        // If the change came first, the parcel is packed again without the lamp.
+        rival
+            .enforce(&if first.slug() == "order-changed" { parcel(1) } else { other.clone() })
+            .await;
         let (outcome, expected) = match (ships, changed.slug()) {
             (true, "hold-shipped") => (0, "lamp 1/0, mug 1/0"),
             (true, "") => (1, "lamp 0/0, mug 1/0, lamp 1/1, cap 1/1"),

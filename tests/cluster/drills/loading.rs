@@ -115,7 +115,7 @@ impl Showroom<'_> {
     async fn spread(&mut self, item: &str, mut rules: Value) -> Vec<String> {
         rules["total"] = json!(5 * SHARE);
         rules["regions"] = json!({
-            "eu": {"quota": 3 * SHARE, "buckets": 3},
+            "default": {"quota": 3 * SHARE, "buckets": 3},
             "us": {"quota": 2 * SHARE, "floor": SHARE, "buckets": 2},
         });
         self.change(&format!("PUT /v1/items/{item}"), rules).await;
@@ -128,7 +128,7 @@ impl Showroom<'_> {
         })
         .await;
         self.requests.push(read);
-        let seed = layout["regions"]["eu"]["buyers_seed"].as_str().expect("a seed");
+        let seed = layout["regions"]["default"]["buyers_seed"].as_str().expect("a seed");
         let seed = u64::from_str_radix(seed, 16).expect("hexadecimal");
         let buyer_of = |bucket| {
             let mut buyers = (0..).map(|number| format!("b{number}"));
@@ -139,7 +139,7 @@ impl Showroom<'_> {
 
     /// Holds, keys, limits, transfers and adjustments, on every bucket.
     async fn keys_and_limits(&mut self) {
-        let rules = json!({"limit_per_buyer": 2, "buyer_required": true});
+        let rules = json!({"limit_per_buyer": 2, "limit_per_region": true, "buyer_required": true});
         for buyer in self.spread("limited", rules).await {
             let one = json!({"quantity": 1, "buyer": buyer});
             let sold = self.show(self.hold("limited", "sold", one.clone()), "").await;

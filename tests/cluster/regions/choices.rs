@@ -100,6 +100,21 @@ pub(super) async fn line_names_its_region_unless_the_item_has_a_default(shop: Cl
     shop.sell("plain", "mug pen").await;
 }
 
+pub(super) async fn bundle_takes_no_part_from_the_floor_of_another_region(shop: Clerk<'_>) {
+    shop.define("near", plain_markets([(10, 5), (10, 5)])).await;
+    shop.define("far", far(json!({}))).await;
+    let bundle_of = |part| json!({"includes": units(part)});
+    shop.define("plain", with(json!({"total": 9}), bundle_of("near"))).await;
+    shop.define("kit", with(plain_markets([(9, 0), (9, 0)]), bundle_of("far"))).await;
+    for lines in ["plain", "kit@us"] {
+        asks_for(shop.order(lines, ann_orders(lines)).await, "part-region");
+    }
+    asks_for(shop.take("plain", "single", json!({"buyer": "ann"})).await, "part-region");
+    says(shop.order("at-home", ann_orders("kit@eu")).await, "201");
+    says(shop.set_regions("near", json!({"eu": {"floor": 0}, "us": {}})).await, "200");
+    says(shop.order("plain", ann_orders("plain")).await, "201");
+}
+
 pub(super) async fn floor_is_protected_when_its_call_returns(shop: Clerk<'_>) {
     let in_europe = |units: u64| json!({"buyer": "ann", "region": "eu", "quantity": units});
     for round in 0..4 {

@@ -9,6 +9,8 @@ use crate::orders::{each, with};
 
 /// Europe can buy 8 + 1 units, and America 4 + 2.
 const PLANS: [(u64, u64); 2] = [(8, 6), (4, 3)];
+/// Other regions' bundles may take a part from Europe.
+const WITHOUT_FIRST_FLOOR: [(u64, u64); 2] = [(8, 0), (4, 3)];
 
 impl Clerk<'_> {
     /// Creates an item with [`PLANS`], and waits until America has its quota.
@@ -172,13 +174,14 @@ pub(super) async fn collapsed_item_has_one_stock_for_its_open_regions(shop: Cler
 }
 
 pub(super) async fn bundle_without_regions_takes_the_default_ones(shop: Clerk<'_>) {
-    shop.define_markets("cam", true).await;
+    shop.define_local("cam", WITHOUT_FIRST_FLOOR, json!({})).await;
     shop.define_kit(json!({"total": 99}), "cam=2").await;
     shop.takes_at_most("kit", "us", 4).await;
 }
 
 pub(super) async fn part_on_other_shards_stays_in_its_default_region(shop: Clerk<'_>) {
-    shop.define_markets("cam", false).await;
+    shop.define("cam", markets(WITHOUT_FIRST_FLOOR)).await;
+    shop.audit_shows("cam", "/buckets/1/available", 4).await;
     let local = with(markets([(50, 0), (50, 0)]), json!({"local_regions": true}));
     shop.define_kit(local, "cam").await;
     shop.offers("kit", "asia", "closed", 0).await;

@@ -32,6 +32,7 @@ pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
     choices::local_regions_have_one_limit_through_every_door,
     choices::limit_on_several_shards_must_count_by_region,
     choices::line_names_its_region_unless_the_item_has_a_default,
+    choices::bundle_takes_no_part_from_the_floor_of_another_region,
     local::all_buckets_stay_at_home,
     local::line_borrows_through_every_door,
     local::final_change_is_refused_only_at_the_other_floor,

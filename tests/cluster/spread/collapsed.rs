@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::basket_of;
+use crate::changes::choices::asks_for;
 use crate::changes::clerk::{Clerk, has, says, swap};
 use crate::harness::{SOON, wait_for};
 use crate::homes::Till;
@@ -77,6 +78,8 @@ pub(super) async fn cancellations_cover_a_shortage_first(shop: Clerk<'_>) {
     shop.sell_to(&far, "more", "shoe=8").await;
     shop.sell_to(&near, "rest", "shoe=12").await;
     shop.collapse("shoe").await;
+    says(shop.count("shoe", 0).await, "200");
+    asks_for(shop.act(&orders[0], "ship", "-", json!({})).await, "have-left");
     has(&says(shop.count("shoe", 21).await, "200"), json!({"total": 24, "short": 3}));
     for (returned, order) in (1..=3).zip(&orders) {
         shop.does(order, "return", json!({})).await;

@@ -186,7 +186,7 @@ pub struct Item {
     /// Changes with every definition, total or state; also its `ETag`. From schema version 4 on, an
     /// item that is created again starts above the revisions of its predecessors.
     pub revision: u64,
-    /// The region for placements that name none.
+    /// The first region. Placements may omit it if it is the only one, or is called `default`.
     pub default_region: String,
     /// The regions by name.
     pub regions: BTreeMap<String, RegionSpec>,

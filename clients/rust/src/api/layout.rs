@@ -84,7 +84,7 @@ pub struct ItemLayout {
     pub version: u64,
     /// The item's revision, for `If-Match`; also the `ETag`.
     pub revision: u64,
-    /// The region for placements that name none.
+    /// The first region. Placements may omit it if it is the only one, or is called `default`.
     pub default_region: String,
     /// The total stock.
     pub total: u64,

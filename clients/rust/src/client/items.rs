@@ -152,7 +152,7 @@ pub struct ItemInfo {
     pub total: u64,
     /// Changes with every definition, total or state.
     pub revision: u64,
-    /// The region for placements that name none.
+    /// The first region. Placements may omit it if it is the only one, or is called `default`.
     pub default_region: String,
     /// The regions by name.
     pub regions: BTreeMap<String, RegionSpec>,

@@ -26,6 +26,7 @@ pub(crate) mod line_check;
 mod line_set;
 pub(crate) mod local;
 mod lost_returns;
+mod named_regions;
 pub(crate) mod new_lines;
 mod part_regions;
 mod plain;

@@ -1,8 +1,6 @@
 //! The rules that carts and lines add to placements and to operations on holds.
 
-use super::{
-    BundleRole, CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LineRef, LineSite, is_line_key,
-};
+use super::{CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LineRef, LineSite, is_line_key};
 use crate::holds::hold::grant::KeyLocation;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::StoredItem;
@@ -13,8 +11,7 @@ use crate::shop::order::typed::HoldKind;
 use crate::shop::shelf::shipments::NeverShips;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
 use crate::{
-    Answer, Choice, DEFAULT_REGION, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef,
-    RecordAddress, Refusal, Rule, UnixMs,
+    Answer, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef, RecordAddress, Refusal, UnixMs,
 };
 
 /// The times from now to a new cart's deadlines, in ms.
@@ -77,26 +74,6 @@ impl Ledger {
             return refuse(Refusal::KeyVoided);
         }
         Ok(())
-    }
-
-    /// Refuses a new hold that would take a named region's units, and its floor, unasked. A part
-    /// cannot name a region, and a renewal must repeat its first request.
-    #[inline]
-    pub(crate) fn check_region_is_named(
-        &self,
-        place: PlaceRef<'_>,
-        item: &StoredItem,
-    ) -> Checked<()> {
-        if place.region.is_some() || item.record.regions.len() == 1 || item.is_collapsed() {
-            return Ok(());
-        }
-        let has_default = item.region(None).is_some_and(|region| &*region.name == DEFAULT_REGION);
-        let is_part = place.options.bundle.as_deref() == Some(&BundleRole::Part);
-        let is_repeat = place.options.renews.is_some() || place.options.paid;
-        if has_default || is_part || is_repeat || !self.follows(Rule::LineNamesRegion) {
-            return Ok(());
-        }
-        refuse(Refusal::Undecided(Choice::Region))
     }
 
     /// Turns the plan of a granted placement into that of a cart or line.

@@ -181,20 +181,16 @@ impl Ledger {
         let mut plan = OrderShipment { records: Vec::new(), head: None, leaves_lines };
         let mut distant = order.distant();
         let mut leaving = Vec::new();
-        let mut has_new_units = false;
         for (line, total) in covered.iter().flat_map(raised_totals) {
-            has_new_units = true;
+            let units = total.saturating_sub(line.record.shipped());
+            leaving.push(LeavingUnits { bucket: line.id.address().bucket, units });
             match line.local(self) {
-                Some(sale) => {
-                    plan.records.push(self.plan_shipment(&sale, total));
-                    let units = total.saturating_sub(sale.record.shipped());
-                    leaving.push(LeavingUnits { sale, units });
-                }
+                Some(sale) => plan.records.push(self.plan_shipment(&sale, total)),
                 // The head will deliver the total.
                 None => distant.raise(line.number, |totals| totals.shipped = total),
             }
         }
-        if has_new_units {
+        if !leaving.is_empty() {
             let missing_count = order.lacks_counts(ship, covered).then_some(Choice::Counts);
             self.check_departure(ship, head, &leaving, missing_count)?;
         }

@@ -5,14 +5,16 @@
 
 use std::collections::BTreeMap;
 
+use super::ShelfFigures;
 use crate::holds::hold::transitions::HoldRef;
+use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::HoldRecord;
 use crate::validate::{Checked, refuse};
-use crate::{Choice, Ledger, Refusal, Rule, Ship};
+use crate::{BucketRef, Choice, Ledger, Refusal, Rule, Ship};
 
-/// The units that a shipment takes from one sale on this shard.
-pub(crate) struct LeavingUnits<'a> {
-    pub(crate) sale: HoldRef<'a>,
+/// The units that a shipment takes from one sale.
+pub(crate) struct LeavingUnits {
+    pub(crate) bucket: BucketRef,
     pub(crate) units: u64,
 }
 
@@ -30,7 +32,7 @@ impl Ledger {
         &self,
         ship: &Ship,
         head: &HoldRef<'_>,
-        leaving: &[LeavingUnits<'_>],
+        leaving: &[LeavingUnits],
         missing_count: Option<Choice>,
     ) -> Checked<()> {
         let choice = if missing_count.is_some() && self.follows(Rule::ChangedSaleNeedsCounts) {
@@ -40,8 +42,8 @@ impl Ledger {
             (is_checked && self.exceeds_shelf(leaving)).then_some(Choice::HaveLeft)
         };
         let Some(choice) = choice else { return Ok(()) };
-        let mut holds = leaving.iter().map(|it| &it.sale).chain([head]);
-        if holds.any(|hold| self.is_paused_by_recovery(hold.item)) {
+        let items = leaving.iter().filter_map(|it| self.live_item(it.bucket.item_ref()));
+        if items.chain([head.item]).any(|item| self.is_paused_by_recovery(item)) {
             return Ok(());
         }
         refuse(Refusal::Undecided(choice))
@@ -60,21 +62,27 @@ impl Ledger {
         }
         let is_changed = sales.iter().any(|sale| sale.record.has_cancelled_goods());
         let goods = sales.into_iter().filter(|sale| sale.record.awaits_shipment());
-        let leaving = goods.map(|sale| LeavingUnits { sale, units: sale.record.unshipped() });
+        let leaving = goods
+            .map(|sale| LeavingUnits { bucket: sale.bucket.key, units: sale.record.unshipped() });
         let missing_count = is_changed.then_some(Choice::ShippedUnits);
         self.check_departure(ship, hold, &Vec::from_iter(leaving), missing_count)
     }
 
-    /// Returns whether more units leave a tracked item than it has on hand.
-    fn exceeds_shelf(&self, leaving: &[LeavingUnits<'_>]) -> bool {
+    /// Returns whether more units leave a tracked item of this shard than it has on hand.
+    fn exceeds_shelf(&self, leaving: &[LeavingUnits]) -> bool {
         let mut taken = BTreeMap::new();
-        leaving.iter().any(|LeavingUnits { sale, units }| {
-            let shelf = self.shelf_view(sale.bucket);
-            if !shelf.is_tracked() {
-                return false;
+        leaving.iter().any(|&LeavingUnits { bucket, units }| {
+            let item = bucket.item_ref();
+            let Some(first) = self.buckets.get(&first_bucket(item)) else { return false };
+            let shelf = self.shelf_view(first);
+            let Some(ShelfFigures { on_hand, .. }) = shelf.figures(0) else { return false };
+            if !shelf.has(bucket) {
+                // The figure takes the sales of dormant buckets for shipped (`dormant.rs`), so it
+                // only shows whether the shelf has the units for all of them.
+                return on_hand < 0;
             }
-            let sum: &mut u64 = taken.entry(sale.location.item).or_default();
-            *sum = sum.saturating_add(*units);
+            let sum: &mut u64 = taken.entry(item).or_default();
+            *sum = sum.saturating_add(units);
             *sum > shelf.units_on_shelf()
         })
     }

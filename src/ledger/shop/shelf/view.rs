@@ -34,10 +34,6 @@ impl<'a> ShelfView<'a> {
         self.buckets().any(|bucket| bucket.key == key)
     }
 
-    pub(super) fn is_tracked(self) -> bool {
-        self.first.shelf.is_some()
-    }
-
     pub(crate) fn allowance(self) -> i64 {
         self.first.shelf_allowance()
     }

@@ -101,8 +101,7 @@ pub(crate) struct ItemBody {
     /// Changes with every definition, total or state; also its `ETag`. From schema version 4 on, an
     /// item that is created again starts above the revisions of its predecessors.
     revision: u64,
-    /// The region for placements that name none. Unless it is the only one, or is called `default`,
-    /// each placement must name its region.
+    /// The first region. Placements may omit it if it is the only one, or is called `default`.
     default_region: String,
     /// The regions by name.
     regions: BTreeMap<String, RegionSpec>,

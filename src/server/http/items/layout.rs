@@ -6,8 +6,8 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::{
-    Answer, BucketId, Command, Found, ItemName, ItemView, LOCAL_REGIONS_RULE, Level, Levels, Query,
-    Refusal, RegionOrdinal, RegionPlan, SetLayout, ShardId,
+    Answer, BucketId, Choice, Command, Found, ItemName, ItemView, LOCAL_REGIONS_RULE, Level,
+    Levels, Query, Refusal, RegionOrdinal, RegionPlan, Rule, SetLayout, ShardId,
 };
 use utoipa::openapi::Required;
 
@@ -234,6 +234,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         current.quotas_cover(&regions)?;
     }
     if dry_run {
+        check_limit(state, &current.item, &shards)?;
         return response::ok(&plan(&current.item, &regions, &shards)?);
     }
     let item = current.item.number;
@@ -295,6 +296,23 @@ fn new_shards(
     }
     state.all_shards()?;
     Ok(state.gateway.shards_for_regions(item, &new))
+}
+
+/// Refuses new regions that could not share the item's limit, as the ledger will.
+fn check_limit(
+    state: &HttpState,
+    item: &ItemView,
+    new_shards: &BTreeMap<String, Vec<ShardId>>,
+) -> Result<(), HttpError> {
+    let definition = &item.definition;
+    let wants_one_limit = definition.limit_per_buyer.is_some()
+        && definition.settings.limit_per_region.is_none()
+        && state.node.schema() >= Rule::LimitCoversRegions.since();
+    let mut shards = item.buckets.iter().map(|it| &it.shard).chain(new_shards.values().flatten());
+    if wants_one_limit && !new_shards.is_empty() && shards.any(|it| *it != item.home_shard()) {
+        return Err(Refusal::Undecided(Choice::LimitPerRegion).into());
+    }
+    Ok(())
 }
 
 /// Describes the effects of a layout change. The ledger validates the real change again.

@@ -13,10 +13,10 @@ pub(crate) const CHOICE_REQUIRED: ProblemType = ProblemType {
     retryable: false,
     retry_same_key: true,
     explanation: "In this form, the call could lose stock or money. `reason` names the choice: \
-                  `confirm`, `buyer`, `region`, `returned-lines`, `counts`, `have-left`, \
-                  `dropped-rule`, `limit-per-region`, `sold-bundles` or `erase-sales`. Nothing was \
-                  changed, and the key is unused. This is no verdict, so refund nothing: complete \
-                  the call as `detail` says.",
+                  `confirm`, `buyer`, `region`, `part-region`, `returned-lines`, `counts`, \
+                  `have-left`, `dropped-rule`, `limit-per-region`, `sold-bundles` or \
+                  `erase-sales`. Nothing was changed, and the key is unused. This is no verdict, \
+                  so refund nothing: complete the call as `detail` says.",
 };
 
 const CONFIRM: &str = "An exchange needs `confirm`. Send true to sell it at once. With false it is \
@@ -24,6 +24,9 @@ const CONFIRM: &str = "An exchange needs `confirm`. Send true to sell it at once
 const BUYER: &str = "The item has a limit for each buyer, so the hold needs a `buyer`.";
 const REGION: &str = "The item has several regions, and none is called `default`. Send the buyer's \
     `region`, or pass --region.";
+const PART_REGION: &str = "The bundle would take a part from the floor of another region. Give \
+    the bundle and its part the same local regions and send the buyer's `region`, or end that \
+    floor.";
 const RETURNED_LINES: &str = "The buyer keeps shipped or exchanged units, and the return would \
     give back every line that never ships, such as a gift card that has paid for them. Name the \
     units that come back instead: in a change of the order, or in a return of each line of a cart.";
@@ -37,8 +40,8 @@ const HAVE_LEFT: &str = "The shelf has fewer units than this shipment takes, as 
     Leave it waiting. If the units have really left, send `\"have_left\": true`, or pass \
     --have-left.";
 const LIMIT_PER_REGION: &str = "Regions on several shards cannot share one limit, so a buyer would \
-    get it in each. Use local regions, or allow that with `\"limit_per_region\": true` or \
-    --limit-per-region.";
+    get it in each. Allow that with `\"limit_per_region\": true` or --limit-per-region, or create \
+    an item with local regions.";
 const SOLD_BUNDLES: &str = "Held and sold bundles keep their old parts, and take no units of a new \
     part, so those would sell again. If you have allowed for that, send `\"sold_keep_parts\": \
     true`, or pass --sold-keep-parts.";
@@ -51,6 +54,7 @@ pub(super) fn problem(choice: Choice) -> ProblemBody {
         Choice::Confirm => ("confirm", Some("confirm"), CONFIRM),
         Choice::Buyer => ("buyer", Some("buyer"), BUYER),
         Choice::Region => ("region", Some("region"), REGION),
+        Choice::PartRegion => ("part-region", Some("region"), PART_REGION),
         Choice::ReturnedLines => ("returned-lines", None, RETURNED_LINES),
         Choice::Counts => ("counts", Some("unit_count"), COUNTS),
         Choice::ShippedUnits => ("counts", Some("shipped"), SHIPPED_UNITS),

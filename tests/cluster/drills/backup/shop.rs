@@ -45,7 +45,8 @@ async fn stock_keeping_survives_a_restore_and_then_a_recovery() {
     // The short item still sells nothing, and each feature goes on.
     let order = place_on("", "mug-0").key("k").json(json!({"quantity": 1}));
     order.gets(409, &fleet, 1).await;
-    change(&fleet, &only_sale(&fleet, "mug-0", "ann").await, "ship", json!({})).await;
+    let sale = only_sale(&fleet, "mug-0", "ann").await;
+    change(&fleet, &sale, "ship", json!({"shipped": sale["sold"]})).await;
     count(&fleet, "mug-0", json!({"on_hand": 2, "shipped": 5})).await;
     order.gets(201, &fleet, 1).await;
     let returns = json!({"hold": only_sale(&fleet, "gig-0", "bob").await["id"], "quantity": 1});

@@ -188,16 +188,16 @@ pub(super) fn regions() -> Vec<Guard> {
 }
 
 fn region_rows([unknown, closed, floor]: [&'static str; 3], is_local: bool) -> [Guard; 3] {
-    let regions = json!({"eu": {"quota": 195, "floor": 195}, "us": {"quota": 5}});
+    let regions = json!({"default": {"quota": 195, "floor": 195}, "us": {"quota": 5}});
     let item = json!({"regions": regions, "local_regions": is_local, "waiting": null});
     let row = |name, refusal| {
         Guard::new(name, refusal)
             .setup(vec![Define(item.clone()), Take(json!({}))])
-            .allows(json!({"region": "eu"}))
+            .allows(json!({"region": "default"}))
             .forbids(json!({"region": "us"}))
             .except(WAITS, Absent, NO_LIST)
     };
-    let without_us = json!({"regions": {"eu": {"quota": 200}, "us": {"quota": 0}}});
+    let without_us = json!({"regions": {"default": {"quota": 200}, "us": {"quota": 0}}});
     [
         row(unknown, problem(404, "not-found")).forbids(json!({"region": "asia"})).except(
             REACQUIRES,
