@@ -182,8 +182,8 @@ pub enum Refusal {
     MayBeFiled,
     /// A shipment's `unit_count` is not the order's.
     OrderChanged { hold: Box<HoldView> },
-    /// Under schema version 8, the order's lines do not ship in one command. The node that took the
-    /// call compares the shipment's `unit_count`.
+    /// The lines do not ship in one command, so the node that took the call checks them: those of a
+    /// cart, or under schema version 8 an order's `unit_count`.
     NotCompared { hold: Box<HoldView> },
     /// The command lacks the order's lines on other shards. The node that took the call reads them.
     LinesUnread { hold: Box<HoldView> },

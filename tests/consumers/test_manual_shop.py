@@ -329,7 +329,8 @@ class History:
         order, some = self.pick(lambda it: it.unsent and it.item in ("coat", "scarf"))
         # The refund of a deleted item assumes that its older lines have shipped first.
         line = next(it for it in order.lines if it.unsent and it.item == some.item)
-        assert isinstance(self.client.ship(line.id), Done)
+        now = self.client.get_hold(line.id)
+        assert isinstance(self.client.ship(line.id, shipped=now.sold + now.came_back), Done)
         self.send(line)
 
     def order_with(self, order_id):

@@ -115,6 +115,10 @@ impl Ship {
     /// Plans a shipment that changes only the hold's own record.
     fn plan_for_hold(&self, hold: HoldRef<'_>, ledger: &Ledger) -> Checked<ShipPlan> {
         let record = hold.record;
+        // The lines of a cart may ship although its own units have left or come back.
+        if self.shipped.is_none() && hold.order().is_none() && record.confirmed > 0 {
+            ledger.check_departure_of_hold(self, &hold)?;
+        }
         // The report of a parcel may be repeated after that parcel has come back.
         if record.status != RecordStatus::Sold && record.came_back() == 0 {
             return ledger.ended(&ledger.sale_instead_of(&hold)?.unwrap_or(hold));
@@ -135,9 +139,6 @@ impl Ship {
         }
         let is_whole = hold.bucket.hall.is_none() || shipped == all;
         require(is_whole, "shipped", "must be all sold units: named units ship together")?;
-        if self.shipped.is_none() {
-            ledger.check_departure_of_hold(self, &hold)?;
-        }
         if !self.is_alone()
             && let Some(note) = ledger.note_of_shipment(&hold, shipped)
         {

@@ -50,7 +50,7 @@ pub(super) async fn changed_order_ships_only_with_its_counts(shop: Clerk<'_>) {
 }
 
 pub(super) async fn hold_with_a_cancelled_unit_ships_only_by_its_total(shop: Clerk<'_>) {
-    shop.stock("plate=20 cap=9").await;
+    shop.stock("plate=20").await;
     let line = shop.sell("o1", "plate=3").await["lines"][0].take();
     for sale in [line, sell_single(shop, "plate", "h1", json!({})).await] {
         shop.does(&sale, "return", json!({"quantity": 1})).await;
@@ -61,10 +61,23 @@ pub(super) async fn hold_with_a_cancelled_unit_ships_only_by_its_total(shop: Cle
         shop.fails(&sale, "ship", json!({"shipped": 3}), "422 shipped").await;
         shop.does(&sale, "ship", json!({"shipped": 2})).await;
     }
-    let cart = sell_single(shop, "plate", "cart", json!({"lines": units("cap=2")})).await;
-    shop.does(&shop.reread(&cart).await["lines"][0], "return", json!({"quantity": 1})).await;
-    asks_for(shop.act(&cart, "ship", "-", json!({"lines": true})).await, "counts");
-    shop.does(&cart, "ship", json!({})).await;
+    // The second buyer's line is on another shard.
+    for buyer in shop.spread("far", json!({})).await {
+        let body = json!({"buyer": buyer, "lines": units("far=2")});
+        let whole = sell_single(shop, "plate", "whole", body.clone()).await;
+        shop.does(&whole, "ship", json!({"lines": true})).await;
+        has(&shop.reread(&whole).await["lines"][0], json!({"shipped": 2}));
+
+        let cart = sell_single(shop, "plate", "cart", body).await;
+        let line = &shop.reread(&cart).await["lines"][0];
+        shop.does(line, "return", json!({"quantity": 1})).await;
+        for _ in 0..2 {
+            asks_for(shop.act(&cart, "ship", "-", json!({"lines": true})).await, "counts");
+            shop.does(&cart, "ship", json!({})).await;
+        }
+        shop.does(line, "ship", json!({"shipped": 1})).await;
+        shop.does(&cart, "ship", json!({"lines": true})).await;
+    }
 }
 
 pub(super) async fn empty_shelf_ships_only_units_that_have_left(shop: Clerk<'_>) {

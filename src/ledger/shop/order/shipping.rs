@@ -190,10 +190,8 @@ impl Ledger {
                 None => distant.raise(line.number, |totals| totals.shipped = total),
             }
         }
-        if !leaving.is_empty() {
-            let missing_count = order.lacks_counts(ship, covered).then_some(Choice::Counts);
-            self.check_departure(ship, head, &leaving, missing_count)?;
-        }
+        let missing_count = order.lacks_counts(ship, covered).then_some(Choice::Counts);
+        self.check_departure(ship, head, &leaving, missing_count)?;
 
         let shipped_after = count.max(shipped_before);
         let has_parcel = lacks_line || units_to_pack(covered) > 0;

@@ -10,7 +10,7 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::HoldRecord;
 use crate::validate::{Checked, refuse};
-use crate::{BucketRef, Choice, Ledger, Refusal, Rule, Ship};
+use crate::{BucketRef, Choice, HoldView, Ledger, Refusal, Rule, Ship};
 
 /// The units that a shipment takes from one sale.
 pub(crate) struct LeavingUnits {
@@ -25,6 +25,26 @@ impl HoldRecord<'_> {
     }
 }
 
+impl Ship {
+    /// As [`Ledger::check_departure_of_hold`], for a cart whose `lines` the caller's node has read.
+    /// `short` returns the units of a sale that its shelf does not cover.
+    pub fn open_choice(
+        &self,
+        cart: &HoldView,
+        lines: &[HoldView],
+        mut short: impl FnMut(&HoldView) -> u64,
+    ) -> Option<Choice> {
+        let mut sales = lines.iter().chain([cart]).filter(|sale| sale.ships());
+        if sales.clone().all(|sale| sale.units_to_ship() == 0) {
+            return None;
+        }
+        if sales.clone().any(|sale| sale.shippable() < sale.quantity) {
+            return Some(Choice::ShippedUnits);
+        }
+        (!self.have_left && sales.any(|sale| short(sale) > 0)).then_some(Choice::HaveLeft)
+    }
+}
+
 impl Ledger {
     /// Checks a shipment without `shipped`. `missing_count` is the choice that the call leaves
     /// open, if the sale has changed since its payment.
@@ -35,6 +55,9 @@ impl Ledger {
         leaving: &[LeavingUnits],
         missing_count: Option<Choice>,
     ) -> Checked<()> {
+        if leaving.is_empty() {
+            return Ok(());
+        }
         let choice = if missing_count.is_some() && self.follows(Rule::ChangedSaleNeedsCounts) {
             missing_count
         } else {
@@ -49,10 +72,18 @@ impl Ledger {
         refuse(Refusal::Undecided(choice))
     }
 
-    /// Checks the shipment of all units of a single hold, a line or a cart.
+    /// Checks the shipment of all units of a single hold, a line or a cart. The caller's node
+    /// checks a cart's lines on other shards.
     pub(crate) fn check_departure_of_hold(&self, ship: &Ship, hold: &HoldRef<'_>) -> Checked<()> {
         let mut sales = vec![*hold];
         if ship.with_lines {
+            let is_distant = hold.record.parts.get().is_some_and(|cart| !self.has_all_lines(&cart));
+            if is_distant
+                && self.follows(Rule::ChangedSaleNeedsCounts)
+                && !self.is_paused_by_recovery(hold.item)
+            {
+                return refuse(Refusal::NotCompared { hold: self.view_of(hold) });
+            }
             let view = self.full_view(hold);
             let mut lines = view.lines();
             if hold.record.is_line() {

@@ -56,9 +56,9 @@ enum LineShipment {
 }
 
 impl Gateway {
-    /// Ships an order with distant lines and a `unit_count`, on a shard that does not yet follow
-    /// `Rule::OrderDecidesForDistantLines`. The lines are read before the shipment, and again after
-    /// it, when none can be cancelled any more.
+    /// Ships a cart with distant lines, or such an order with a `unit_count` on a shard that does
+    /// not yet follow `Rule::OrderDecidesForDistantLines`. The lines are read before the shipment,
+    /// and an order's again after it, when none can be cancelled any more.
     pub(crate) async fn ship_counted(&self, reply: &mut Reply, ship: &Ship, deadline: Instant) {
         let Outcome::Answered(Answer::Refused(Refusal::NotCompared { hold })) = &reply.outcome
         else {
@@ -68,17 +68,18 @@ impl Gateway {
             reply.outcome = failure;
             return;
         }
-        let plain = Command::Ship(Ship { unit_count: None, ..ship.clone() });
+        let plain = Command::Ship(Ship { unit_count: None, with_lines: false, ..ship.clone() });
         *reply = self.ask_leader(plain, deadline).await;
         Box::pin(self.ship_lines(reply, ShipReach::Whole, deadline)).await;
         if let Outcome::Answered(Answer::Hold { hold, .. }) = &reply.outcome
+            && ship.unit_count.is_some()
             && let Some(failure) = self.compare_units(hold, ship, deadline).await
         {
             reply.outcome = failure;
         }
     }
 
-    /// Returns the outcome of a shipment, unless the order's lines have its `unit_count`.
+    /// Returns the outcome of a shipment, unless the lines fit it.
     async fn compare_units(
         &self,
         order: &HoldView,
@@ -88,6 +89,10 @@ impl Gateway {
         let Some(lines) = Box::pin(self.settle_lines(order, deadline)).await else {
             return Some(Outcome::Unknown);
         };
+        if ship.unit_count.is_none() {
+            let choice = ship.open_choice(order, &lines, self.shelf_cover())?;
+            return Some(Outcome::Answered(Answer::Refused(Refusal::Undecided(choice))));
+        }
         if ship.unit_count == Some(HoldView::unit_count(&lines)) {
             return None;
         }
