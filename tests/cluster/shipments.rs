@@ -31,13 +31,14 @@ pub(crate) async fn hand_over(fleet: &Fleet, shard: u16, node: usize) {
     .await;
 }
 
-/// Ships a whole sale, alone or in a batch, and returns the status.
+/// Ships a whole sale, alone or in a batch, and returns the status. A bundle names its total.
 async fn ship(fleet: &Fleet, (sale, is_batch): &(Value, bool), within: Duration) -> u64 {
     let id = sale["id"].as_str().expect("a hold");
-    let operation = json!({"op": "ship", "hold": id, "lines": true});
+    let total = (sale["item"] == item_on(0, "set")).then_some(1);
+    let operation = json!({"op": "ship", "hold": id, "shipped": total, "lines": true});
     let (path, body) = match is_batch {
         true => ("/v1/holds:batch".to_owned(), json!({"operations": [operation]})),
-        false => (verb_path(id, "ship"), json!({"lines": true})),
+        false => (verb_path(id, "ship"), json!({"shipped": total, "lines": true})),
     };
     let answer = fleet.caller(1).post_within(&path, "k", &body, within).await.expect("an answer");
     answer.body["results"][0]["status"].as_u64().unwrap_or(answer.status.into())
@@ -72,12 +73,12 @@ async fn shipment_is_unknown_while_a_line_is_silent_and_its_repeat_completes_it_
     let ship_all = |within| join_all(sales.iter().map(|sale| ship(&fleet, sale, within)));
 
     fleet.freeze(FAR_NODE);
-    // In the second round, the hold's own shipment is a replay.
+    // In the second round, a bundle's own shipment is a replay. The carts wait for their lines.
     for _ in 0..2 {
         assert_eq!(ship_all(BRIEF).await, [504; 6]);
     }
     fleet.thaw(FAR_NODE);
-    assert_eq!([shipped(&fleet, &bag).await, shipped(&fleet, &mug).await], [4, 0]);
+    assert_eq!(join_all([&bag, &set, &mug].map(|it| shipped(&fleet, it))).await, [0, 2, 0]);
 
     for _ in 0..2 {
         assert_eq!(ship_all(SOON).await, [200; 6]);

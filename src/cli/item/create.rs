@@ -54,8 +54,8 @@ pub(crate) struct CreateArgs {
     buckets: Option<u16>,
     /// Define a region (repeatable). QUOTA is its initial stock, FLOOR the part that other regions
     /// cannot take (default 0), BUCKETS its fixed number of shards (default 1). The quota is not a
-    /// cap: a sold-out region takes stock that others have above their floors. Each request names its
-    /// region, unless one is called `default`.
+    /// cap: a sold-out region takes stock that others have above their floors. Each request names
+    /// its region, unless one is called `default`.
     #[arg(long, value_name = "NAME=QUOTA[:FLOOR[:BUCKETS]]", value_parser = layout::region)]
     region: Vec<(String, Value)>,
     #[command(flatten)]

@@ -69,6 +69,30 @@ pub(super) async fn shelf_is_counted_before_and_after_the_old_sales_ship(shop: C
     has(&shop.figures("shoe").await, json!({"on_hand": 14, "shipped": 0, "total": 14}));
 }
 
+pub(super) async fn empty_shelf_ships_no_line_of_a_dormant_bucket(shop: Clerk<'_>) {
+    let [_, far] = shop.spread("shoe", json!({})).await;
+    let old = shop.sell_to(&far, "old", "shoe=2").await;
+    shop.collapse("shoe").await;
+    says(shop.count("shoe", 0).await, "200");
+    asks_for(shop.act(&old, "ship", "-", json!({})).await, "have-left");
+    shop.does(&old, "ship", json!({"have_left": true})).await;
+}
+
+/// With homes by item, one of the items is on another shard than the order.
+pub(super) async fn empty_shelf_ships_no_line_on_any_shard(shop: Clerk<'_>) {
+    for item in ["coat", "hat", "cap", "mug", "pen", "cup"] {
+        shop.stock(&format!("{item}=5")).await;
+        let order = shop.sell(item, item).await;
+        shop.audit_shows(item, "/sold", 1).await;
+        says(shop.count(item, 0).await, "200");
+        // The node judges by its own replica.
+        shop.fleet.settle().await;
+        asks_for(shop.act(&order, "ship", "-", json!({})).await, "have-left");
+        shop.does(&order, "ship", json!({"have_left": true})).await;
+        shop.does(&order, "ship", json!({})).await;
+    }
+}
+
 pub(super) async fn cancellations_cover_a_shortage_first(shop: Clerk<'_>) {
     let [near, far] = shop.spread("shoe", json!({"total": 24})).await;
     let mut orders = Vec::new();
@@ -78,8 +102,6 @@ pub(super) async fn cancellations_cover_a_shortage_first(shop: Clerk<'_>) {
     shop.sell_to(&far, "more", "shoe=8").await;
     shop.sell_to(&near, "rest", "shoe=12").await;
     shop.collapse("shoe").await;
-    says(shop.count("shoe", 0).await, "200");
-    asks_for(shop.act(&orders[0], "ship", "-", json!({})).await, "have-left");
     has(&says(shop.count("shoe", 21).await, "200"), json!({"total": 24, "short": 3}));
     for (returned, order) in (1..=3).zip(&orders) {
         shop.does(order, "return", json!({})).await;

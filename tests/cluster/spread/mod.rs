@@ -30,6 +30,7 @@ pub(crate) const SHOP_CASES: &[(&str, OrderCase)] = cases![
     orders::invoice_and_delivery_note_take_a_spread_item,
     orders::deleted_line_is_undeliverable,
     collapsed::orders_are_edited_and_changed_within_the_limit,
+    collapsed::empty_shelf_ships_no_line_of_a_dormant_bucket,
 ];
 
 /// The cases for every cluster.
@@ -42,6 +43,7 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     keys::referred_attempt_counts_once,
     collapsed::last_unit_sells_and_is_waited_for,
     collapsed::shelf_is_counted_before_and_after_the_old_sales_ship,
+    collapsed::empty_shelf_ships_no_line_on_any_shard,
     collapsed::cancellations_cover_a_shortage_first,
     collapsed::shelf_shows_dormant_tickets_as_promised,
     collapsed::stale_condition_changes_nothing,

@@ -27,12 +27,11 @@ impl HoldRecord<'_> {
 
 impl Ship {
     /// As [`Ledger::check_departure_of_hold`], for a cart whose `lines` the caller's node has read.
-    /// `short` returns the units of a sale that its shelf does not cover.
     pub fn open_choice(
         &self,
         cart: &HoldView,
         lines: &[HoldView],
-        mut short: impl FnMut(&HoldView) -> u64,
+        is_uncovered: impl Fn(&HoldView) -> bool,
     ) -> Option<Choice> {
         let mut sales = lines.iter().chain([cart]).filter(|sale| sale.ships());
         if sales.clone().all(|sale| sale.units_to_ship() == 0) {
@@ -41,7 +40,7 @@ impl Ship {
         if sales.clone().any(|sale| sale.shippable() < sale.quantity) {
             return Some(Choice::ShippedUnits);
         }
-        (!self.have_left && sales.any(|sale| short(sale) > 0)).then_some(Choice::HaveLeft)
+        (!self.have_left && sales.any(is_uncovered)).then_some(Choice::HaveLeft)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use futures_util::future::join_all;
 use holdfast_ledger::shop::order::Carried;
-use holdfast_ledger::{Answer, Command, HoldView, Refusal, Ship};
+use holdfast_ledger::{Answer, Choice, Command, HoldView, Refusal, Ship};
 
 use super::lines::{REPLY_MARGIN, settle_deadline};
 use super::pause;
@@ -31,7 +31,15 @@ impl Gateway {
             let until = if is_return { settle_deadline(half) } else { deadline };
             let has_time = !is_repeat || pause(deadline).await;
             is_repeat = true;
-            match self.settled_lines(hold, until).await {
+            let lines = self.settled_lines(hold, until).await;
+            if let (Command::Ship(ship), Some(lines)) = (&*command, &lines)
+                && self.exceeds_distant_shelf(ship, lines)
+            {
+                let refusal = Refusal::Undecided(Choice::HaveLeft);
+                reply.outcome = Outcome::Answered(Answer::Refused(refusal));
+                return;
+            }
+            match lines {
                 Some(lines) if has_time => command.carry(Carried::of(hold, &lines)),
                 // A whole return takes whatever the lines have, and its leader delivers it later.
                 Some(_) | None if is_return => command.carry(Carried::Nothing),

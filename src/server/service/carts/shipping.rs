@@ -6,7 +6,7 @@
 
 use futures_util::future::{join, join_all};
 use holdfast_ledger::shop::cart::LineRef;
-use holdfast_ledger::{Answer, Command, HoldState, HoldView, Refusal, Ship};
+use holdfast_ledger::{Answer, Command, HoldState, HoldView, Ledger, Refusal, Rule, Ship};
 
 use super::lines::REPLY_MARGIN;
 use super::pause;
@@ -79,6 +79,23 @@ impl Gateway {
         }
     }
 
+    /// Returns whether this node's replica shows that the shelf lacks units of a sale. During a
+    /// recovery's pause it lacks none, because lost shipments are repeated then.
+    fn is_uncovered(&self, sale: &HoldView) -> bool {
+        let name = sale.name.borrowed();
+        let is_paused = |home: &Ledger| home.item_awaits_reopening(name) == Some(true);
+        self.shelf_cover()(sale) > 0 && self.read_local(self.home_of(name), is_paused) != Some(true)
+    }
+
+    /// Returns whether an order's shipment takes units that a shelf on another shard lacks. Only
+    /// with homes by item can the order's own ledger not see that.
+    pub(super) fn exceeds_distant_shelf(&self, ship: &Ship, lines: &[HoldView]) -> bool {
+        !ship.have_left
+            && !self.node.homes().keeps_tenants_whole()
+            && self.node.schema() >= Rule::EmptyShelfShipsNothing.since()
+            && lines.iter().any(|line| self.is_uncovered(line))
+    }
+
     /// Returns the outcome of a shipment, unless the lines fit it.
     async fn compare_units(
         &self,
@@ -90,7 +107,7 @@ impl Gateway {
             return Some(Outcome::Unknown);
         };
         if ship.unit_count.is_none() {
-            let choice = ship.open_choice(order, &lines, self.shelf_cover())?;
+            let choice = ship.open_choice(order, &lines, |sale| self.is_uncovered(sale))?;
             return Some(Outcome::Answered(Answer::Refused(Refusal::Undecided(choice))));
         }
         if ship.unit_count == Some(HoldView::unit_count(&lines)) {
