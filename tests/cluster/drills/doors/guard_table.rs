@@ -189,7 +189,9 @@ pub(super) fn regions() -> Vec<Guard> {
 
 fn region_rows([unknown, closed, floor]: [&'static str; 3], is_local: bool) -> [Guard; 3] {
     let regions = json!({"default": {"quota": 195, "floor": 195}, "us": {"quota": 5}});
-    let item = json!({"regions": regions, "local_regions": is_local, "waiting": null});
+    let item = json!({
+        "regions": regions, "local_regions": is_local, "limit_per_region": true, "waiting": null,
+    });
     let row = |name, refusal| {
         Guard::new(name, refusal)
             .setup(vec![Define(item.clone()), Take(json!({}))])

@@ -56,7 +56,9 @@ fn of_items() -> Vec<Guard> {
     let window = |sale: Value| vec![Define(json!({"sale": sale}))];
     let bundle = Define(json!({"includes": [{"item": "usual"}], "waiting": null}));
     let regions = json!({"eu": {"quota": 195}, "us": {"quota": 5, "floor": 5}});
-    let spread = Define(json!({"regions": regions, "local_regions": false, "waiting": null}));
+    let spread = Define(json!({
+        "regions": regions, "local_regions": false, "limit_per_region": true, "waiting": null,
+    }));
     vec![
         passed("before the sale", window(json!({"opens_at": "2200-01-01T00:00:00Z"})), anybody()),
         passed("after the sale", window(json!({"closes_at": "2000-01-01T00:00:00Z"})), anybody()),
