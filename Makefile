@@ -336,7 +336,9 @@ released-nodes: released-build
 FOUND_BY_ITEM = s/\[f"--shards={shards}" if shards else "--shop",/[f"--shards={shards or 4}", "--homes=" + ("item" if shards else "tenant"),/
 # The changelog has the steps for an exchange without `confirm`, and refusals no longer fill an order.
 RELEASED_CASES = not before_the_schema_is_raised and not full_of_refusals and not units_are_passed_on \
-	and not (test_case and exchange and not confirms)
+	and not ((test_case or shared_case) and exchange and not confirms)
+# They take its step for the shipment of a changed order too.
+SHIP_WITH_COUNTS = s/through_a_kill(lambda it: it.ship(order))/through_a_kill(lambda it: it.ship(changed))/
 
 released-clients: released-build
 	ln -sfn "$(CURDIR)/.ci/node_modules" target/released/source/.ci/node_modules
@@ -344,6 +346,7 @@ released-clients: released-build
 	sed -i '$(FOUND_BY_ITEM)' target/released/source/examples/strategies/servers.py
 	sed -i 's/dev_node(binary, f/dev_node(binary, "--set=cluster.homes=item", f/' \
 		target/released/source/clients/tests/test_checkout.py
+	sed -i '$(SHIP_WITH_COUNTS)' target/released/source/clients/tests/test_changes.py
 	sed -i 's/"--shards=4"/"--homes=item"/' target/released/source/clients/tests/test_verdicts.py
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		$(PYTHON_BIN)/pytest --quiet --ignore-glob='*/test_install_*' \

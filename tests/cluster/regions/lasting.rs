@@ -29,7 +29,7 @@ async fn entries(fleet: &Fleet) -> u64 {
 async fn orders_that_were_placed_in_steps_are_edited_and_changed_after_a_migration() {
     let mut fleet = crate::released::migration::start_at(9, Plan::new(1, 1).by_item()).await;
     let shop = Clerk::of(&fleet, "default");
-    shop.define("cam", markets([(90, 3), (10, 0)])).await;
+    shop.define("cam", super::plain_markets([(90, 3), (10, 0)])).await;
     let paid = shop.sell_in("paid", "cam@us").await;
     let held = says(shop.order("held", ann_orders("cam@us")).await, "201");
     shop.fails(&paid, "change", json!({"lines": lines_in("cam@us")}), "422").await;

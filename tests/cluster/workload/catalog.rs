@@ -24,6 +24,8 @@ pub(super) const BUNDLE: usize = 9;
 /// A counted item has this total when its value is drawn, which admits one buyer in 5,000.
 const TOTAL_AT_DRAW: u64 = 2_000;
 const DRAW_VALUE: &str = "5f0c";
+/// A choice is made only after this status, because the last release knows none.
+const CHOICE_REQUIRED: u16 = 428;
 /// The sections of a hall: name, rows, and seats in a row. Only a hall with a draw has the last,
 /// which gives it a first mark like that of a counted item.
 pub(super) const SECTIONS: [(&str, u64, u64); 3] = [("a", 3, 8), ("b", 1, 6), ("z", 20, 100)];
@@ -168,7 +170,6 @@ impl Ware {
         } else if self.shape == Shape::Regions {
             let eu = json!({"quota": total - 8, "floor": 4, "buckets": 2});
             body["regions"] = json!({"eu": eu, "us": {"quota": 8, "floor": 2}});
-            body["limit_per_region"] = json!(true);
         }
         (ask, total)
     }
@@ -178,7 +179,10 @@ impl Market {
     /// Creates an item, draws its value if it has a draw, and opens its sale.
     pub(super) async fn create(&self, at: usize) {
         let (mut link, name) = (self.link(), self.name(at));
-        let (creation, mut total) = self.wares[at].borrow().creation();
+        let (mut creation, mut total) = self.wares[at].borrow().creation();
+        if link.insist(&creation).await.status == CHOICE_REQUIRED {
+            creation.body.as_mut().expect("a definition")["limit_per_region"] = json!(true);
+        }
         link.enforce(&creation).await;
         let sections = self.wares[at].borrow().sections();
         for (section, rows, seats) in sections {
@@ -276,9 +280,11 @@ impl Market {
             }
         }
         wait_for("the item is deleted", SOON, async || {
-            let answer = link
-                .insist(&Ask::new("DELETE", format!("{path}?erase_sales=true"), "delete", None))
-                .await;
+            let deletion = |query| Ask::new("DELETE", format!("{path}{query}"), "delete", None);
+            let mut answer = link.insist(&deletion("")).await;
+            if answer.status == CHOICE_REQUIRED {
+                answer = link.insist(&deletion("?erase_sales=true")).await;
+            }
             if matches!(answer.status, 200 | 404) { Ok(()) } else { Err(answer.text) }
         })
         .await;
