@@ -72,6 +72,7 @@ impl Handler for NoteLines {
     fn apply(note: &Self, parts: Self::Plan, ledger: &mut Ledger) -> Answer {
         let at = note.order.address();
         ledger.set_parts(at, Some(&parts));
+        ledger.note_distant_parcel(at);
         if let LineNote::Erased { item, line } = &note.note {
             ledger.note_erased_line(item, line);
         }

@@ -255,6 +255,7 @@ impl Ledger {
         }
         if let Some(parts) = &plan.head {
             self.set_parts(at, Some(parts));
+            self.note_distant_parcel(at);
             let book = at.bucket;
             self.schedule_forgetting(book);
         }

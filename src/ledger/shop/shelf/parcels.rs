@@ -8,7 +8,8 @@
 
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::transitions::HoldRef;
-use crate::{BucketRef, ItemRef, Ledger, Rule};
+use crate::shop::order::typed::OrderRef;
+use crate::{BucketRef, ItemRef, Ledger, RecordAddress, Rule};
 
 impl HoldRef<'_> {
     /// Returns whether the hold has units of its own that its shop expects to ship.
@@ -30,6 +31,16 @@ impl Ledger {
         {
             bucket.touch(&mut self.context);
             bucket.reports_parcels = true;
+        }
+    }
+
+    /// Notes a shipment that an order has decided for a line on another shard.
+    pub(crate) fn note_distant_parcel(&mut self, head: RecordAddress) {
+        let has_parcel = |order: OrderRef<'_>| {
+            order.distant().totals.iter().any(|(_, totals)| totals.shipped > 0)
+        };
+        if self.head_at(head).is_some_and(|head| head.order().is_some_and(has_parcel)) {
+            self.note_parcel(head.bucket);
         }
     }
 

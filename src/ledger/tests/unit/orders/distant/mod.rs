@@ -112,6 +112,16 @@ fn damaged_parcel_writes_off_its_spread_units() {
 }
 
 #[test]
+fn parcel_of_a_distant_line_keeps_the_shops_other_orders_to_ship() {
+    let mut shop = DistantShop::new(&[("a", 1)]);
+    let (_, sent) = shop.sell("a");
+    let (waiting, _) = shop.sell("b");
+    shop.grant(ship(sent[0], 1));
+    shop.wait_days(100);
+    assert_eq!(listed_ids(shop.home()), [waiting.id]);
+}
+
+#[test]
 fn spread_tickets_are_not_on_the_list_to_ship() {
     let listed = before_and_after(&[("card", 1)], |shop| {
         shop.sell("card");
