@@ -32,6 +32,8 @@ pub(super) struct LedgerContext {
     pub(super) hasher: SlotHasher,
     /// Ledger time.
     pub(super) now: UnixMs,
+    /// Calendar time minus ledger time, in ms (`entry/calendar.rs`).
+    pub(super) calendar_offset_ms: i64,
     /// The index of the entry applied last, or being applied.
     pub(super) index: LogIndex,
     pub(super) pages: DirtyPages,
@@ -54,7 +56,7 @@ pub(super) struct LedgerContext {
     /// Items at home whose copies are behind, or that are being lowered or deleted.
     pub(super) items_with_duties: BTreeSet<ItemRef>,
     pub(super) paused_items: PausedItems,
-    /// Items by the moment at which their sale opens or closes next.
+    /// Items by the ledger time at which their sale opens or closes next.
     pub(super) window_events: BTreeSet<(u64, ItemRef)>,
     pub(super) waiting: WaitLists,
     /// Pooled items that have changed since they were last balanced. Empty between entries.
@@ -99,6 +101,7 @@ impl LedgerContext {
             hasher: SlotHasher::new(&settings),
             settings,
             now: UnixMs(0),
+            calendar_offset_ms: 0,
             index: LogIndex(0),
             pages: DirtyPages::new(),
             digest: DigestSum::default(),

@@ -171,6 +171,8 @@ pub struct Ledger {
     rules_version: Singleton<SchemaVersion>,
     /// Has a page from schema version 6 on.
     last_change: Singleton<LogIndex>,
+    /// Has a page from the first step of the clocks on.
+    calendar_offset: Singleton<i64>,
     limits: Singleton<Tagged<StoredLimits>>,
     /// Has a page unless the rule is implied.
     home_rule: Singleton<HomeRule>,
@@ -257,6 +259,7 @@ impl Ledger {
             revisions: Singleton::new(PageKind::Revisions),
             rules_version: Singleton::new(PageKind::RulesVersion),
             last_change: Singleton::new(PageKind::LastChange),
+            calendar_offset: Singleton::new(PageKind::Calendar),
             limits: Singleton::new(PageKind::Limits),
             home_rule: Singleton::new(PageKind::Homes),
             access: AccessPages::new(),

@@ -148,8 +148,8 @@ impl Ledger {
 
     /// Returns whether old sales stay in memory, because history may yet begin.
     pub(crate) fn awaits_choice(&self) -> bool {
-        let is_in_grace = self.limits.get().0.grace_until.is_some_and(|until| self.now().0 < until);
-        is_in_grace || self.keeps_every_sale()
+        let grace_until = self.limits.get().0.grace_until;
+        grace_until.is_some_and(|until| self.settled_time().0 < until) || self.keeps_every_sale()
     }
 
     /// Returns the operator's warning if [`Rule::SalesAreRetainedAlone`] would begin with a grace

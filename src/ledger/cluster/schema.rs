@@ -54,6 +54,8 @@ impl SchemaVersion {
     pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
     /// The first in which a deletion may depend on a revision.
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
+    /// An entry can move the calendar.
+    pub const CALENDAR: SchemaVersion = SchemaVersion(12);
     /// Returns the message for a change that needs a newer version than this active one.
     pub fn lacks(self, needs: SchemaVersion) -> String {
         format!(

@@ -50,9 +50,9 @@ impl Handler for Archive {
     fn check(archive: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         ledger.check_shard(archive.shard)?;
         require(archive.named() <= ARCHIVED_RECORDS_MAX, "sales", "must be at most 2,048")?;
-        let old = ledger.history().older_than(ledger.history_ms(), ledger.now());
+        let old = ledger.history().older_than(ledger.history_ms(), ledger.settled_time());
         let old = Vec::from_iter(old.take(ARCHIVED_RECORDS_MAX));
-        let has_rows = archive.due_records(ledger, ledger.now()).next().is_some();
+        let has_rows = archive.due_records(ledger, ledger.settled_time()).next().is_some();
         if has_rows || !old.is_empty() { Ok(old) } else { answer_now(Answer::Noted) }
     }
 

@@ -28,6 +28,11 @@ pub trait Commands {
         None
     }
 
+    /// Returns the new distance from ledger time to the calendar, in ms, if the entry changes it.
+    fn calendar_offset_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// Returns how many commands there are.
     fn count(&self) -> usize;
 

@@ -2,6 +2,7 @@
 
 pub(super) mod batch_placement;
 pub(super) mod budget;
+mod calendar;
 pub(super) mod finish;
 mod last_change;
 pub(super) mod prefetch;
@@ -55,6 +56,9 @@ impl Ledger {
         self.context.swept = 0;
         let items_before = self.context.digest.of_items();
         self.begin_entry(batch);
+        if let Some(offset_ms) = batch.calendar_offset_ms() {
+            self.move_calendar(offset_ms);
+        }
         self.sweep_due();
         self.forget_old();
         self.serve_due_lists();

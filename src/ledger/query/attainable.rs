@@ -29,8 +29,7 @@ impl Ledger {
     ) -> Option<Attainable> {
         let (key, item) = self.named(place.name)?;
         let region = item.region(place.region)?;
-        let now = self.now();
-        let has_ended = item.record.definition.terms.closes_at.is_some_and(|end| end <= now);
+        let has_ended = item.is_past_closing(&self.context);
         if has_ended || region.closed || item.record.mode == Mode::Closed {
             return Some(Attainable {
                 units: 0,

@@ -318,9 +318,9 @@ pub struct Availability {
     pub mode: Mode,
     /// Whether a broken invariant has paused the item.
     pub invariant_broken: bool,
-    /// The start of the sale.
+    /// The ledger time at which the sale opens.
     pub opens_at: Option<UnixMs>,
-    /// The end of the sale.
+    /// The ledger time at which the sale closes.
     pub closes_at: Option<UnixMs>,
     /// Buckets on this shard.
     pub buckets: Vec<BucketStock>,

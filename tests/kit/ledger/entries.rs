@@ -50,6 +50,14 @@ pub(crate) fn switch_rules(ledger: &mut Ledger, schema: SchemaVersion) {
     ledger.apply_payload(ledger.applied(), &empty.decode().expect("its own encoding"), true);
 }
 
+/// Applies an empty entry that sets the calendar to ledger time plus `offset_ms`.
+pub(crate) fn move_calendar(ledger: &mut Ledger, at: u64, offset_ms: i64) {
+    let mut entry = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
+    entry.move_calendar(offset_ms);
+    let (payload, index) = (entry.finish(UnixMs(at)), next_index(ledger));
+    ledger.apply_payload(index, &payload.decode().expect("its own encoding"), true);
+}
+
 /// Returns an empty ledger that follows the rules of this schema version.
 pub(crate) fn ledger_of(shard: ShardId, settings: &Settings, schema: SchemaVersion) -> Ledger {
     let mut ledger = Ledger::new(shard, settings.clone());
@@ -61,13 +69,15 @@ pub(crate) fn ledger_of(shard: ShardId, settings: &Settings, schema: SchemaVersi
 pub(crate) struct RuledBatch {
     pub(crate) batch: Batch,
     pub(crate) budget: EntryBudget,
+    pub(crate) calendar_offset_ms: Option<i64>,
     schema: SchemaVersion,
 }
 
 impl RuledBatch {
     pub(crate) fn new(schema: SchemaVersion, at: u64, commands: Vec<Command>) -> RuledBatch {
         let budget = EntryBudget::proposed(commands.len());
-        RuledBatch { batch: Batch { stamp: UnixMs(at), commands }, budget, schema }
+        let batch = Batch { stamp: UnixMs(at), commands };
+        RuledBatch { batch, budget, calendar_offset_ms: None, schema }
     }
 
     /// Limits the holds that the commands may sweep.
@@ -98,6 +108,10 @@ impl Commands for RuledBatch {
 
     fn written_in(&self) -> Option<SchemaVersion> {
         Some(self.schema)
+    }
+
+    fn calendar_offset_ms(&self) -> Option<i64> {
+        self.calendar_offset_ms
     }
 
     fn count(&self) -> usize {

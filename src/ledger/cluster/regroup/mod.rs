@@ -194,6 +194,7 @@ impl Ledger {
                 | Kind::Revisions
                 | Kind::RulesVersion
                 | Kind::LastChange
+                | Kind::Calendar
                 | Kind::Limits
                 | Kind::Homes
                 | Kind::History => continue,

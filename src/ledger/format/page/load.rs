@@ -15,7 +15,7 @@ use crate::shop::seats::plan::SectionRecord;
 use crate::shop::shelf::Shelf;
 use crate::stock::{StockCounters, TransferCounters};
 use crate::{
-    BucketId, BucketRef, ItemRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Rule,
+    BucketId, BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Rule,
     SchemaVersion, Settings, ShardId,
 };
 
@@ -89,6 +89,7 @@ impl PageLoader {
             revisions,
             rules_version,
             last_change,
+            calendar_offset,
             limits,
             home_rule,
             access,
@@ -124,6 +125,7 @@ impl PageLoader {
                 rules_version.load(page, body, context, |read| *read > SchemaVersion::FIRST)
             }
             PageKind::LastChange => last_change.load(page, body, context, |_| true),
+            PageKind::Calendar => calendar_offset.load(page, body, context, |_| true),
             PageKind::Limits => limits.load(page, body, context, |_| true),
             PageKind::Homes => home_rule.load(page, body, context, |rule| !rule.is_implied()),
             PageKind::History | PageKind::Volumes => volumes.load(page, body, context),
@@ -290,6 +292,7 @@ impl PageLoader {
             return error("the pages belong to another shard or have different settings");
         }
         ledger.context.now = meta.now;
+        ledger.context.calendar_offset_ms = *ledger.calendar_offset.get();
         ledger.context.carts.owing.values_mut().for_each(|since| *since = meta.now);
         ledger.context.index = meta.index;
         ledger.context.retains_sales_alone = ledger.follows(Rule::SalesAreRetainedAlone);
@@ -313,10 +316,7 @@ impl PageLoader {
         ledger.items.iter().for_each(|(key, item)| ledger.context.paused_items.note(key, item));
         let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
         ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
-        let keys: Vec<ItemRef> = ledger.items.iter().map(|(key, _)| key).collect();
-        for key in keys {
-            ledger.schedule_window_event(key);
-        }
+        ledger.schedule_window_events();
         earmark(ledger);
         ledger.load_halls(self.sections)?;
         let keys: Vec<BucketRef> = ledger.buckets.values().map(|bucket| bucket.key).collect();

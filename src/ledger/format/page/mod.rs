@@ -73,6 +73,8 @@ pub(crate) enum PageKind {
     Volumes = 24,
     /// The units of a bucket's buyers whose sales have left memory.
     FiledUnits = 25,
+    /// The distance from ledger time to the calendar.
+    Calendar = 26,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -183,6 +185,7 @@ impl PageId {
             PageKind::History,
             PageKind::Volumes,
             PageKind::FiledUnits,
+            PageKind::Calendar,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -20,6 +20,7 @@ pub struct Unpacked<'a> {
     stamp: UnixMs,
     budget: Option<EntryBudget>,
     written_in: Option<SchemaVersion>,
+    calendar_offset_ms: Option<i64>,
     terms: Vec<Terms<'a>>,
     /// The lifetime and the options of each placement that has options.
     options: Vec<(Option<u64>, PlaceOptions)>,
@@ -58,6 +59,10 @@ impl Commands for Unpacked<'_> {
 
     fn written_in(&self) -> Option<SchemaVersion> {
         self.written_in
+    }
+
+    fn calendar_offset_ms(&self) -> Option<i64> {
+        self.calendar_offset_ms
     }
 
     fn count(&self) -> usize {
@@ -265,6 +270,12 @@ pub(crate) fn read_versioned(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     Ok(Unpacked { written_in: Some(version), ..read_budgeted(rest)? })
 }
 
+/// Reads a batch that ends with the calendar's new offset.
+pub(crate) fn read_dated(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
+    let (rest, offset) = bytes.split_last_chunk().ok_or_else(truncated)?;
+    Ok(Unpacked { calendar_offset_ms: Some(i64::from_le_bytes(*offset)), ..read_versioned(rest)? })
+}
+
 /// Reads the stamp, the count and the commands, each at least `bytes_min` long.
 fn read_all<'a>(
     bytes: &'a [u8],
@@ -278,10 +289,15 @@ fn read_all<'a>(
     let count =
         usize::try_from(count).ok().filter(|count| count.saturating_mul(bytes_min) <= rest.len());
     let count = count.ok_or_else(truncated)?;
-    let terms = Vec::new();
-    let options = Vec::new();
-    let commands = Vec::with_capacity(count);
-    let mut into = Unpacked { stamp, budget: None, written_in: None, terms, options, commands };
+    let mut into = Unpacked {
+        stamp,
+        budget: None,
+        written_in: None,
+        calendar_offset_ms: None,
+        terms: Vec::new(),
+        options: Vec::new(),
+        commands: Vec::with_capacity(count),
+    };
     for _ in 0..count {
         read(&mut rest, &mut into)?;
     }

@@ -5,7 +5,8 @@
 //! lifetime) if they equal the previous placement's. Both decode to the same commands. From schema
 //! version 4 on, the compact form has its own tag and ends with the [`EntryBudget`]. From version 6
 //! on, it has a third tag, and the version follows the budget. A reader takes those last two bytes
-//! first, so a later version can change everything before them.
+//! first, so a later version can change everything before them. From version 12 on, an entry that
+//! moves the calendar has a fourth tag, and the offset follows the version.
 //!
 //! A command without an old form is written in the long form too, as a tagged value
 //! (`ledger/format/positional/codec.rs`). From version 8 on, the usual order is a [`PlainCart`]
@@ -16,7 +17,7 @@
 use bytes::Bytes;
 
 use super::packed::{PackedCommand, PackedPlace};
-use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS, TAG_VERSIONED};
+use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_DATED, TAG_ROWS, TAG_VERSIONED};
 use crate::format::codec;
 use crate::format::positional::PlaceRef;
 use crate::shop::cart::PlainCart;
@@ -36,6 +37,7 @@ pub struct EntryBuilder {
     has_budget: bool,
     /// The schema version, if the entry names it.
     version: Option<SchemaVersion>,
+    calendar_offset_ms: Option<i64>,
 }
 
 /// Returns whether two placements have the same item, region and lifetime.
@@ -98,6 +100,15 @@ impl EntryBuilder {
             is_compact,
             has_budget,
             version,
+            calendar_offset_ms: None,
+        }
+    }
+
+    /// Makes the entry set the calendar to ledger time plus `offset_ms`. An entry of a version
+    /// before [`SchemaVersion::CALENDAR`] cannot, and stays as it is.
+    pub fn move_calendar(&mut self, offset_ms: i64) {
+        if self.version >= Some(SchemaVersion::CALENDAR) {
+            self.calendar_offset_ms = Some(offset_ms);
         }
     }
 
@@ -158,6 +169,10 @@ impl EntryBuilder {
         if let Some(version) = self.version {
             self.bytes[0] = TAG_VERSIONED;
             self.bytes.extend_from_slice(&version.0.to_le_bytes());
+        }
+        if let Some(offset_ms) = self.calendar_offset_ms {
+            self.bytes[0] = TAG_DATED;
+            self.bytes.extend_from_slice(&offset_ms.to_le_bytes());
         }
         // The log's cache keeps the buffer, and counts only its length.
         self.bytes.shrink_to_fit();

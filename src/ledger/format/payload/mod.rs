@@ -18,7 +18,7 @@ pub use self::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed}
 use crate::format::codec::CodecError;
 
 /// The first bytes that a payload can have. Raft's own entries begin with 0 or 2.
-pub const TAGS: [u8; 4] = [TAG_BATCH, TAG_ROWS, TAG_BUDGETED, TAG_VERSIONED];
+pub const TAGS: [u8; 5] = [TAG_BATCH, TAG_ROWS, TAG_BUDGETED, TAG_VERSIONED, TAG_DATED];
 const TAG_BATCH: u8 = 1;
 /// A batch in the compact form.
 const TAG_ROWS: u8 = 3;
@@ -26,6 +26,8 @@ const TAG_ROWS: u8 = 3;
 const TAG_BUDGETED: u8 = 4;
 /// A batch in the compact form, followed by its budget and its schema version.
 const TAG_VERSIONED: u8 = 5;
+/// As [`TAG_VERSIONED`], followed by the calendar's new offset.
+const TAG_DATED: u8 = 6;
 
 /// An encoded command batch: a tag byte that names the format, then the commands.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,7 @@ impl Payload {
             Some((&TAG_ROWS, bytes)) => decode::read_rows(bytes),
             Some((&TAG_BUDGETED, bytes)) => decode::read_budgeted(bytes),
             Some((&TAG_VERSIONED, bytes)) => decode::read_versioned(bytes),
+            Some((&TAG_DATED, bytes)) => decode::read_dated(bytes),
             Some(_) | None => Err(CodecError::Envelope("not a command batch")),
         }
     }

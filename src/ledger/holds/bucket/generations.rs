@@ -100,7 +100,7 @@ impl Bucket {
         budget: usize,
         context: &mut LedgerContext,
     ) -> usize {
-        let now = context.now;
+        let now = context.settled();
         let mut done = 0_usize;
         for stage in [Stage::Receipts, Stage::Sales] {
             while done < budget {

@@ -93,7 +93,7 @@ impl Ledger {
             keeps_all_sales: self.has_history() || self.awaits_choice(),
             keeps_ended_keys: self.follows(Rule::EndedKeyIsKept),
             keeps_unshipped: self.reports_parcels(self.buckets.get(&key)?),
-            now: self.now().0,
+            now: self.settled_time().0,
         })
     }
 }

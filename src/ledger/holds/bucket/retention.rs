@@ -86,7 +86,9 @@ impl Ledger {
     pub(crate) fn forget_old(&mut self) {
         let mut budget = self.context.budget.forgotten_records as usize;
         while budget > 0 {
-            let Some(key) = first_elapsed(&self.context.forget, self.context.now) else { return };
+            let Some(key) = first_elapsed(&self.context.forget, self.context.settled()) else {
+                return;
+            };
             let retention = self.retention(key.item_ref());
             let rule = self.retain_rule(key);
             let tells_orders = retention.retired && self.follows(Rule::ErasedLineTellsOrder);
@@ -98,7 +100,7 @@ impl Ledger {
                 done = done.saturating_add(bucket.drop_filed_units(left, &mut self.context));
             }
             budget = budget.saturating_sub(done.max(1));
-            let may_erase = retention.retired && retention.erase_after <= self.context.now.0;
+            let may_erase = retention.retired && retention.erase_after <= self.context.settled().0;
             let is_empty = bucket.is_forgotten() && !bucket.has_filed_units();
             for line in self.context.erased_lines.take().into_iter().flatten() {
                 let item = self.items.get(&key.item_ref());
@@ -114,7 +116,7 @@ impl Ledger {
 
     /// Returns whether the last entry has left records that are past their retention.
     pub fn has_records_to_forget(&self) -> bool {
-        first_elapsed(&self.context.forget, self.context.now).is_some()
+        first_elapsed(&self.context.forget, self.context.settled()).is_some()
     }
 
     /// Counts the sales that are past a retention of `sold_ms` at `now`. Visits every bucket that

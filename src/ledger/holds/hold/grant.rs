@@ -138,11 +138,10 @@ impl Ledger {
     pub(crate) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let opens_at = item.record.definition.terms.opens_at;
         let closes_at = item.record.definition.terms.closes_at;
-        let now = self.context.now;
-        if opens_at.is_some_and(|opening| now < opening) {
+        if item.opening(&self.context).is_some_and(|opening| self.context.now < opening) {
             return refuse(Refusal::SaleNotOpen { opens_at, closes_at });
         }
-        if closes_at.is_some_and(|closing| now >= closing) {
+        if item.is_past_closing(&self.context) {
             // Report only a future opening: a finished sale does not reopen.
             return refuse(Refusal::SaleNotOpen { opens_at: None, closes_at });
         }

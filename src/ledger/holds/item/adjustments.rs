@@ -430,7 +430,7 @@ impl Ledger {
         }
         let Some(item) = self.items.get(&key) else { return };
         let budget = self.context.budget.forgotten_adjustments as usize;
-        let now = self.now().0;
+        let now = self.settled_time().0;
         let old = item.adjustments.range(..self.first_adjustment_in_history(item)).take(budget);
         let over = old.filter(|(_, record)| match item.record.home {
             Some(_) => self.end_of_receipt(item, record) <= now,

@@ -20,6 +20,10 @@ use crate::{
     Place, PlaceOptions, PlaceRef, Precheck, Prefetched, Refusal, UnixMs,
 };
 
+/// The most by which another shard's clock counts as late, in ms. A larger distance means that
+/// ledger time is ahead of the calendar, and that the line's sale has indeed not opened.
+const CLOCK_LAG_MS_MAX: u64 = 60_000;
+
 impl Place {
     /// Returns this placement as a step of a cart.
     fn in_role(&self, key: &str, role: CartRole) -> Place {
@@ -435,9 +439,9 @@ impl<'a> CartDriver<'a> {
             return;
         }
         let now = self.cart.as_ref().map_or(self.survey.open_by, |cart| cart.now);
-        let is_early =
-            matches!(refusal, Refusal::SaleNotOpen { opens_at: Some(opens), .. } if opens <= now);
-        if is_early {
+        if let Refusal::SaleNotOpen { opens_at: Some(opens), .. } = refusal
+            && now.0.checked_sub(opens.0).is_some_and(|late_ms| late_ms <= CLOCK_LAG_MS_MAX)
+        {
             return;
         }
         self.survey.refused.get_or_insert((at, refusal));

@@ -90,7 +90,7 @@ impl<'a> DrawRef<'a> {
     }
 
     pub fn mark(self) -> DrawMark {
-        let opens_at = self.stored.record.definition.terms.opens_at.unwrap_or_default();
+        let opens_at = self.stored.opening(&self.ledger.context).unwrap_or_default();
         self.drawn.map(|drawn| drawn.page.get().mark).unwrap_or_default().not_before(opens_at)
     }
 
@@ -125,9 +125,8 @@ impl<'a> DrawRef<'a> {
 
     /// Returns whether the sale has ended. A sold-out item can get units back, so it has not.
     pub fn is_over(self) -> bool {
-        let record = &self.stored.record;
-        let has_passed = |end| end <= self.ledger.now();
-        record.mode == Mode::Closed || record.definition.terms.closes_at.is_some_and(has_passed)
+        let end = self.stored.end_of_draw(&self.ledger.context);
+        self.stored.record.mode == Mode::Closed || end.is_some_and(|end| end <= self.ledger.now())
     }
 }
 
@@ -221,7 +220,9 @@ impl Ledger {
         let Some(DrawRules { source }) = draw else { return Ok(()) };
         let rule = "must be 1-256 bytes without control characters or a space at either end";
         require(is_draw_text(source), "draw.source", rule)?;
-        let is_ahead = |opens_at: Option<UnixMs>| opens_at.is_some_and(|at| at > self.now());
+        let is_ahead = |opens_at: Option<UnixMs>| {
+            opens_at.is_some_and(|at| self.context.ledger_time_of(at) > self.now())
+        };
         let rule = "must be in the future when a draw is added";
         require(is_ahead(definition.opens_at), "sale.opens_at", rule)?;
         let Some((key, StoredItem { record, .. })) = existing else { return Ok(()) };

@@ -101,8 +101,8 @@ impl Ledger {
         first: RecordAddress,
         draft: &mut VolumeDraft,
     ) -> Option<()> {
-        let Some(row) = self.due_row(first, self.now()) else { return Some(()) };
-        let bytes = self.keeps_row(&row, self.now()).then(|| self.encode_row(&row));
+        let Some(row) = self.due_row(first, self.settled_time()) else { return Some(()) };
+        let bytes = self.keeps_row(&row, self.settled_time()).then(|| self.encode_row(&row));
         draft.take(row.len(), bytes.as_deref())?;
         let filed = row.iter().filter(|_| bytes.is_some());
         draft.newest_hold = filed.fold(draft.newest_hold, |at, it| at.max(it.record.placed_at));
@@ -157,7 +157,9 @@ impl Ledger {
         draft: &mut VolumeDraft,
     ) -> Option<()> {
         loop {
-            let due = Vec::from_iter(self.due_adjustments(key, self.now()).take(ADJUSTMENTS_MAX));
+            let due = Vec::from_iter(
+                self.due_adjustments(key, self.settled_time()).take(ADJUSTMENTS_MAX),
+            );
             let Some(item) = self.live_item(key).filter(|_| !due.is_empty()) else {
                 return Some(());
             };
@@ -173,7 +175,8 @@ impl Ledger {
                 let mut bytes = Vec::new();
                 record.encode(&mut bytes);
                 FiledRecord { name, item: &item.record.name.item, bytes: &bytes }.encode(&mut row);
-                newest = Some(record.at.0).filter(|at| self.is_within_history(*at, self.now()));
+                newest =
+                    Some(record.at.0).filter(|at| self.is_within_history(*at, self.settled_time()));
             }
             draft.take(due.len(), newest.map(|_| &*row))?;
             draft.newest = draft.newest.max(newest.unwrap_or(0));

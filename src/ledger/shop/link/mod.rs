@@ -182,9 +182,7 @@ impl Ledger {
             Mode::Closed => LinkState::Closed,
             Mode::Paused => LinkState::Paused,
             Mode::Open if record.invariant_broken => LinkState::Paused,
-            Mode::Open if record.definition.terms.closes_at.is_some_and(|end| end <= now) => {
-                LinkState::Over
-            }
+            Mode::Open if item.is_past_closing(&self.context) => LinkState::Over,
             Mode::Open => LinkState::Open,
         };
         let home = record.home.as_ref()?;

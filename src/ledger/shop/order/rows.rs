@@ -228,7 +228,7 @@ impl Ledger {
 
     /// Adds an item to the results if some of its adjustments are due to be filed.
     fn search_adjustments(&self, item: ItemRef, search: &mut RowSearch) {
-        let due = self.due_adjustments(item, self.now());
+        let due = self.due_adjustments(item, self.settled_time());
         let count = due.take(READS_PER_STEP).count();
         if count > 0 {
             search.adjusted.push(item);
@@ -257,10 +257,10 @@ impl Ledger {
                     return Some(at);
                 }
                 // This record is too young, and the rest of its slot was placed after it.
-                if self.end_of_key(item, summary.placed_at) > self.now().0 {
+                if self.end_of_key(item, summary.placed_at) > self.settled_time().0 {
                     break;
                 }
-                let Some(row) = self.due_row(at, self.now()) else { continue };
+                let Some(row) = self.due_row(at, self.settled_time()) else { continue };
                 search.sales.push(at);
                 search.spend(row.len().saturating_sub(1));
                 if !self.has_history() {

@@ -59,6 +59,12 @@ impl Ledger {
         }
     }
 
+    /// Makes this entry serve every list, and set its timer anew.
+    pub(crate) fn revisit_all_lists(&mut self) {
+        let WaitLists { lists, changed, .. } = &mut self.context.waiting;
+        changed.extend(lists.keys());
+    }
+
     /// Sets the timers of a loaded ledger's lists.
     pub(crate) fn schedule_loaded_lists(&mut self) {
         self.serve_lists(0);
@@ -137,7 +143,7 @@ impl Ledger {
             return Some(now);
         }
         let ends_at = self.context.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
-        let opens_at = self.items.get(&key.item_ref())?.record.definition.terms.opens_at;
+        let opens_at = self.items.get(&key.item_ref())?.opening(&self.context);
         let opens_at = opens_at.map(|at| at.0).filter(|at| *at > now);
         [ends_at, opens_at, self.buckets.get(&key)?.next_due()].into_iter().flatten().min()
     }

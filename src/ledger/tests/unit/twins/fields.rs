@@ -39,6 +39,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         revisions: _,
         rules_version: _,
         last_change: _,
+        calendar_offset: _,
         limits: _,
         home_rule: _,
         access: _,
@@ -64,6 +65,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         claims: _,
         buyers: _,
         // Derived.
+        calendar_offset_ms,
         references,
         due,
         forget,
@@ -97,7 +99,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
     } = context;
     let carts =
         (references, names.order_books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
-    let timers = (due, forget, window_events, sweeps_left, retains_sales_alone);
+    let timers = (calendar_offset_ms, due, forget, window_events, sweeps_left, retains_sales_alone);
     let items = (Vec::from_iter(names.values()), items_with_duties, paused_items);
     (items, meta_digest_share, carts, timers, unsettled)
 }

@@ -69,6 +69,7 @@ impl Twins {
         self.compare_query(Query::Roster);
         self.compare_query(Query::Duties { after: None, limit: 100 });
         self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
+        self.agree("calendar", |it| (it.calendar_offset_ms(), it.settled_time()));
         self.agree("versions", |it| {
             (
                 it.schema(),
