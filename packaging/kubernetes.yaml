@@ -108,8 +108,6 @@ spec:
             # Not in the ConfigMap: a pod of 0.1.1 reads that too, and would refuse the key.
             - {name: HOLDFAST_HTTP__PROBE_PORT, value: "7301"}
             - {name: HOLDFAST_STOP_DELAY_MS, value: "6000"}
-            # Refuse new orders before the kernel kills the pod at its memory limit.
-            - {name: HOLDFAST_MEMORY__USED_PERCENT_MAX, value: "85"}
             # For commands run by `kubectl exec`.
             - {name: HOLDFAST_URL, value: "https://$(POD_HOST):7101"}
             - {name: HOLDFAST_CA, value: /run/holdfast/tls/ca.crt}

@@ -544,6 +544,7 @@ fn configuration(node: &Node, checkpoint_ms: u64) -> String {
         "[node]\nname = \"n{id}\"\ndata_dir = \"{data}\"\n\n\
          [http]\nlisten = \"{http}\"\n\n\
          [peer]\nlisten = \"{peer}\"\nadvertise = \"{advertised}\"\n\n\
+         [access]\ninsecure = \"on\"\n\n\
          [log]\nsegment_bytes = 4194304\nballast_bytes = 8388608\nqueue_max = 16\n\n\
          [checkpoint]\ninterval_ms = {checkpoint_ms}\n"
     )

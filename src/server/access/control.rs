@@ -30,10 +30,12 @@ const LEASE: Duration = Duration::from_secs(9);
 #[derive(Debug, Default)]
 pub(crate) struct LocalAccess {
     pub operator_hash: Option<[u8; 32]>,
-    /// The names of `http.hosts`, if that is set.
+    /// The further names to which an open node answers, or `None` for every name.
     pub hosts: Option<Vec<String>>,
     /// Whether the API listens beyond the loopback.
     pub is_public: bool,
+    /// Whether the node requires tokens even if its cluster is opened.
+    pub insists_on_tokens: bool,
     pub has_api_tls: bool,
     pub requires_peer_tls: bool,
 }
@@ -269,7 +271,11 @@ impl AccessControl {
     }
 
     pub(crate) fn is_required(&self) -> bool {
-        self.is_in_use() && self.mark().is_required()
+        self.is_in_use() && (self.insists_on_tokens() || self.mark().is_required())
+    }
+
+    pub(crate) fn insists_on_tokens(&self) -> bool {
+        self.local.get().is_some_and(|local| local.insists_on_tokens)
     }
 
     pub(crate) fn is_open_on_public_address(&self) -> bool {

@@ -142,7 +142,7 @@ keys! {
 
     /// The listener for services and operators.
     http: HttpSection {
-        /// The address to listen on.
+        /// The address to listen on. Beyond the loopback it needs TLS and tokens.
         listen: SocketAddr = loopback(7101), ValueRule::Listen;
         /// The address for clients, used in redirects and leader hints. If empty, `listen` is used.
         advertise: Option<String> = None, ValueRule::OptionalAuthority;
@@ -172,16 +172,18 @@ keys! {
         tls_cert: Option<PathBuf> = None, ValueRule::OptionalText;
         /// A PEM file with the private key of `tls_cert`.
         tls_key: Option<PathBuf> = None, ValueRule::OptionalText;
-        /// The clients that may connect without TLS once the API has a certificate.
+        /// The clients that may connect without TLS once the API has a certificate. Beyond the
+        /// loopback, `all` needs `access.insecure`.
         plain: HttpPlain = HttpPlain::Loopback, ValueRule::OneOf(HttpPlain::WORDS);
-        /// Host names, separated by commas. If set, a node that requires no token answers only to
-        /// these names, to `localhost` and to IP addresses, which stops DNS rebinding.
+        /// Further host names, separated by commas. A node that requires no token answers only to
+        /// these, to `advertise`, to `localhost` and to IP addresses, which stops DNS rebinding.
+        /// If empty, an insecure node beyond the loopback answers to every name.
         hosts: Option<String> = None, ValueRule::OptionalText;
     }
 
     /// The listener for the other nodes, and the connections to them.
     peer: PeerSection {
-        /// The address to listen on.
+        /// The address to listen on. Beyond the loopback it needs TLS.
         listen: SocketAddr = loopback(7201), ValueRule::Listen;
         /// The address for other nodes. If empty, `listen` is used.
         advertise: Option<String> = None, ValueRule::OptionalAuthority;
@@ -215,8 +217,8 @@ keys! {
         tls_key: Option<PathBuf> = None, ValueRule::OptionalText;
         /// A PEM file with the authorities that sign this cluster's node certificates.
         tls_ca: Option<PathBuf> = None, ValueRule::OptionalText;
-        /// Whether a node with a certificate still talks to peers without one. Use `allow` only
-        /// while the nodes change over to TLS.
+        /// Whether a node with a certificate still talks to peers without one. Beyond the loopback,
+        /// `allow` needs `access.insecure`.
         plain: PeerPlain = PeerPlain::Refuse, ValueRule::OneOf(PeerPlain::WORDS);
     }
 
@@ -322,8 +324,8 @@ keys! {
     memory: MemorySection {
         /// The share of its memory limit from which a leader refuses new orders, before the kernel
         /// would kill it. Earlier orders can still be paid. The limit is the control group's or the
-        /// machine's, and page cache does not count. 0 disables this; the packages set 85.
-        used_percent_max: u64 = 0, integer(0, 100);
+        /// machine's, and page cache does not count. 100 disables this, and 0 means the default.
+        used_percent_max: u64 = 85, integer(0, 100);
         /// Memory to touch at startup, since a first page fault costs 2–12 µs in a virtual machine.
         /// 0 disables this. Any other value also stops the process from returning memory to the
         /// system.
@@ -343,9 +345,12 @@ keys! {
 
     /// Access control by bearer tokens.
     access: AccessSection {
-        /// Whether a new cluster requires tokens. Set `required` in production. For an existing
-        /// cluster, run `holdfast access require`.
+        /// Whether a new cluster requires tokens. For an existing cluster, run `holdfast access
+        /// require`.
         mode: AccessMode = AccessMode::Open, ValueRule::OneOf(AccessMode::WORDS);
+        /// Whether a port beyond the loopback may lack TLS, and the API tokens, as with `serve
+        /// --insecure`. For a test container, or behind a service mesh that provides both.
+        insecure: Switch = Switch::Off, ValueRule::OneOf(Switch::WORDS);
         /// A file with a token that has full rights on this node. If empty, `operator-token` in the
         /// data directory. The node creates a missing file with mode 0600.
         operator_token_file: Option<PathBuf> = None, ValueRule::OptionalText;

@@ -87,7 +87,7 @@ impl Archiver {
         }
         Some(SearchOccasion {
             leader,
-            period: ledger.now().0 / SEARCH_EVERY_MS,
+            period: ledger.settled_time().0 / SEARCH_EVERY_MS,
             sold_retention_ms: ledger.capacity().sold_retention_ms,
             history_ms: ledger.capacity().history_ms,
             keeps_every_sale: ledger.capacity().keeps_every_sale,
@@ -131,7 +131,7 @@ impl Archiver {
     /// Counts the records that have been due for `ms`.
     fn records_of(&self, archive: &Archive, ms: u64) -> usize {
         let ledger = &self.shard.replica().read().ledger;
-        archive.due_records(ledger, UnixMs(ledger.now().0.saturating_sub(ms))).sum()
+        archive.due_records(ledger, UnixMs(ledger.settled_time().0.saturating_sub(ms))).sum()
     }
 
     /// Repeats a command until it has no work left. One volume may lack the room for all its rows.
@@ -181,7 +181,7 @@ impl Archiver {
     fn is_kept(&self, row: RecordAddress) -> Option<bool> {
         let (mut lines, order, now) = {
             let ledger = &self.shard.replica().read().ledger;
-            (ledger.lines_elsewhere(row), ledger.order_elsewhere(row), ledger.now())
+            (ledger.lines_elsewhere(row), ledger.order_elsewhere(row), ledger.settled_time())
         };
         if let Some(order) = order {
             match self

@@ -338,7 +338,7 @@ mod tests {
                 open_shard(
                     seat.group.clone(),
                     limits,
-                    Arc::new(|| Some(UnixMs(1))),
+                    Arc::new(|| Some(crate::shard::AgreedTime::fixed(UnixMs(1)))),
                     Default::default(),
                 )
             };

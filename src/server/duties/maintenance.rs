@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{Answer, Command, LeaderId};
+use holdfast_ledger::{Answer, Command, LeaderId, SchemaVersion};
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
@@ -83,8 +83,8 @@ impl Maintenance {
         }
     }
 
-    /// Advances ledger time when a hold is due, a sale opens or closes, or a clean-up is
-    /// unfinished. Returns whether more holds may be due.
+    /// Advances ledger time when a hold is due, a sale opens or closes, a clean-up is unfinished or
+    /// the clocks have stepped. Returns whether more holds may be due.
     async fn advance_time(&mut self) -> bool {
         if !self.shard.leads() {
             return false;
@@ -109,13 +109,19 @@ impl Maintenance {
             // This node has seen no stamp since its start. One entry gives it a time base.
             (Some(_), None) => self.timed != leader,
         };
-        if !wanted {
+        if !wanted && !self.is_calendar_due() {
             return false;
         }
         self.timed = leader;
         let deadline = runtime::now() + COMMAND_TIMEOUT;
         let reply = self.router.command_on(self.shard.shard(), Command::Advance, deadline).await;
         matches!(reply.outcome, Outcome::Answered(Answer::Advanced { swept }) if swept > 0)
+    }
+
+    fn is_calendar_due(&self) -> bool {
+        let replica = self.shard.replica();
+        replica.schema.version() >= SchemaVersion::CALENDAR
+            && self.shard.time_check.is_calendar_due(&replica.read())
     }
 }
 

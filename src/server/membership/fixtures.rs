@@ -99,8 +99,12 @@ impl Cluster {
         let mut nodes = Vec::new();
         for (seat, forward) in three.seats.iter().zip(&three.forwards) {
             let (group, limits) = (seat.group.clone(), ShardLimits::for_tests());
-            let shard =
-                open_shard(group, limits, Arc::new(|| Some(UnixMs(1_000))), Default::default());
+            let shard = open_shard(
+                group,
+                limits,
+                Arc::new(|| Some(crate::shard::AgreedTime::fixed(UnixMs(1_000)))),
+                Default::default(),
+            );
             let router = Router::new(seat.node, vec![shard], members.clone(), seat.network.clone());
             let node = MemberConversation {
                 coordinator: Arc::new(Coordinator::new(Arc::new(router))),
@@ -177,7 +181,7 @@ pub(super) async fn with_volume() -> (Alone, Arc<Router>) {
     let (_, archive) = alone.sell_until_due(&SimDisk::new()).await;
     alone.apply(&[archive]).await;
     alone.group.checkpoint().await.expect("it stores the volume");
-    let clock = Arc::new(|| Some(UnixMs(1)));
+    let clock = Arc::new(|| Some(crate::shard::AgreedTime::fixed(UnixMs(1))));
     let shard =
         open_shard(alone.group.clone(), ShardLimits::for_tests(), clock, Default::default());
     until("a leader that grants", || shard.leads()).await;

@@ -64,6 +64,8 @@ pub(super) struct StoppedNode {
 pub(super) enum Departure {
     Removed,
     LostWrites,
+    /// Its files were removed or replaced while it ran.
+    LostFiles,
 }
 
 impl StoppedNode {
@@ -365,10 +367,15 @@ impl NodeController {
         self.halt(why, false, Some(Departure::LostWrites)).await;
     }
 
-    /// Returns whether the node has stopped because it lost writes.
-    pub(super) fn has_lost_writes(&self) -> bool {
-        let phase = self.phase.lock();
-        matches!(&*phase, NodePhase::Stopped(end) if end.departure == Some(Departure::LostWrites))
+    /// Stops a node whose files are no longer at their paths. The process stays up.
+    pub(super) async fn stop_for_lost_files(&self, why: String) {
+        self.halt(why, false, Some(Departure::LostFiles)).await;
+    }
+
+    /// Returns why the node has left its cluster, if it has.
+    pub(super) fn departure(&self) -> Option<Departure> {
+        let NodePhase::Stopped(end) = &*self.phase.lock() else { return None };
+        end.departure
     }
 
     /// Replaces a file of a running node. The main thread must not wait for the disk, because it

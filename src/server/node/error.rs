@@ -98,6 +98,19 @@ pub enum NodeError {
         /// The version that the directory has recorded.
         active: holdfast_ledger::SchemaVersion,
     },
+    /// A port beyond the loopback lacks TLS or tokens.
+    #[error(
+        "this node would listen beyond the loopback unprotected, so others could read its buyers \
+         or change its stock. Nothing was changed. To protect it:\n  - {}\n`holdfast tls --help` \
+         makes certificates, and docs/operating/security.md secures a cluster while it sells. For \
+         a test container or behind a service mesh, pass `serve --insecure`, or set \
+         access.insecure = \"on\"",
+        steps.join("\n  - ")
+    )]
+    Exposed {
+        /// The steps that protect the node.
+        steps: Vec<&'static str>,
+    },
     /// The configuration or the build does not match the node's state.
     #[error("{0}")]
     Mismatch(String),

@@ -13,8 +13,8 @@ use holdfast_ledger::{
 };
 
 use super::cluster::error::BootstrapError;
-use super::controller::{NodeController, NodePhase};
-use super::health::full_disk::{SpaceLimits, free_bytes_min};
+use super::controller::{Departure, NodeController, NodePhase};
+use super::health::full_disk::{INODES_TO_RECOVER, SpaceLimits, free_bytes_min};
 use super::health::full_memory::current_shortage;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
@@ -30,7 +30,7 @@ use crate::raft::AppliedIndex;
 use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::service::{
-    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeProgress, NodeStatus, PeerTimeouts,
+    Abstention, Adopt, Adopted, Inodes, JoinGrant, NodeApi, NodeProgress, NodeStatus, PeerTimeouts,
     ReportWriter, SchemaStatus, Service, ShardProgress, Timers, UnresolvedName, ask_members,
 };
 use crate::shard::{Histogram, Reply, Request};
@@ -319,8 +319,12 @@ impl NodeApi for NodeHandle {
 
     fn progress(&self) -> NodeProgress {
         let Some(running) = self.0.running() else {
-            let has_lost_writes = self.0.has_lost_writes();
-            return NodeProgress { has_lost_writes, ..NodeProgress::default() };
+            let departure = self.0.departure();
+            return NodeProgress {
+                has_lost_writes: departure == Some(Departure::LostWrites),
+                has_lost_files: departure == Some(Departure::LostFiles),
+                ..NodeProgress::default()
+            };
         };
         let shards = running.shards.iter().map(ShardProgress::of).collect();
         let unresolved = |member: MemberSpec| {
@@ -329,14 +333,18 @@ impl NodeApi for NodeHandle {
         };
         let unresolved = running.service.router.others().into_iter().filter_map(unresolved);
         let holds_ballast = !running.ballast_released.load(Ordering::Relaxed);
+        let space = SpaceLimits::of(&self.0.config);
+        let free_inodes = self.0.disk().free_inodes(self.0.dir()).ok().flatten();
         NodeProgress {
             shards,
             links: running.fitness.survey(),
             peer_timeouts: PeerTimeouts::of(&self.0.config),
             unresolved: unresolved.collect(),
             has_lost_writes: false,
-            free_bytes_to_recover: SpaceLimits::of(&self.0.config)
-                .free_bytes_to_recover(holds_ballast),
+            has_lost_files: false,
+            free_bytes_to_recover: space.free_bytes_to_recover(holds_ballast),
+            inodes: free_inodes.map(|free| Inodes { free, to_recover: INODES_TO_RECOVER }),
+            upgradable_since: running.upgradable_since,
             memory_shortage: current_shortage(&running, &self.0.config),
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::health::clocks::{CLOCK_FRAME, Clocks};
 use super::health::links::{ECHO_FRAME, FITNESS_FRAME};
-use super::health::witness::{WITNESS_FRAME, Witness};
+use super::health::witness::{STORED_EVIDENCE_FRAME, WITNESS_FRAME, Witness};
 use crate::peer::{
     AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, PeerId, ReplyTo, Spawner,
 };
@@ -110,6 +110,7 @@ impl Conversation for NodeConversation {
             FITNESS_FRAME => respond(reply, &self.fitness.report()),
             ECHO_FRAME => reply.send(body),
             WITNESS_FRAME => self.witness.answer(self.peer, &body, reply),
+            STORED_EVIDENCE_FRAME => self.witness.show_stored_evidence(self.peer, &body, reply),
             _ => self.forward.frame(kind, body, reply),
         }
     }

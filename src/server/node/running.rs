@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::NodeId;
+use holdfast_ledger::{NodeId, UnixMs};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
@@ -40,6 +40,7 @@ pub(crate) struct RunningNode {
     /// Whether the disk is full and placements are shed.
     pub(super) disk_full: AtomicBool,
     pub(super) ballast_released: AtomicBool,
+    pub(super) upgradable_since: Option<UnixMs>,
     /// The node's previous peer address, at which no duplicate responded during startup.
     pub(super) vacated_addr: Option<String>,
     /// The reason this node does not stand for election, if any.
@@ -174,10 +175,12 @@ impl RunningNode {
         futures_util::future::join_all(handovers).await;
     }
 
-    /// Stops every shard and closes the log.
+    /// Stops every shard, stores the evidence and closes the log.
     pub(super) async fn stop(self) {
         self.stop_shards().await;
-        match runtime::timeout(STOP_TIMEOUT, self.log.close()).await {
+        let storing = runtime::timeout(STOP_TIMEOUT, self.witness.store());
+        let (_, closed) = tokio::join!(storing, runtime::timeout(STOP_TIMEOUT, self.log.close()));
+        match closed {
             Ok(Ok(())) => {}
             Ok(Err(error)) => crate::error!(%error, "the log did not close cleanly"),
             Err(_) => crate::error!("the log did not close in time: its disk hangs"),

@@ -2,9 +2,9 @@
 //!
 //! The checks write nothing. They do not read the checkpoints, because opening sled changes them.
 
-use holdfast_ledger::SchemaVersion;
+use holdfast_ledger::{SchemaVersion, UnixMs};
 
-use super::{NodeError, files, limits};
+use super::{NodeController, NodeError, files, limits};
 use crate::config::{NodeConfig, Switch};
 use crate::storage::{Disk, Identity};
 
@@ -38,4 +38,24 @@ pub(super) fn check(config: &NodeConfig, disk: &dyn Disk) -> Result<(), NodeErro
         );
     }
     Ok(())
+}
+
+impl NodeController {
+    /// Returns when this build first ran here, if the directory has an older schema version.
+    pub(super) fn upgradable_since(&self) -> Option<UnixMs> {
+        let newest = limits::supported_schemas(&self.config).newest;
+        if files::read_schema(self.disk(), self.dir()).ok()? >= newest {
+            return None;
+        }
+        if let Ok(Some((known, since))) = files::BUILD.read(self.disk(), self.dir())
+            && known == newest
+        {
+            return Some(since);
+        }
+        let now = self.parts.clock.now();
+        if let Err(error) = files::BUILD.write(self.disk(), self.dir(), &(newest, now)) {
+            crate::warn!(%error, "the first start of this build could not be recorded");
+        }
+        Some(now)
+    }
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::NodeError;
 use super::cluster::duplicate;
 use super::controller::NodeController;
-use super::files;
+use super::files::{self, evidence::EvidenceFiles};
 use super::health::clocks::Clocks;
 use super::health::witness::{START_TIMEOUT, Witness};
 use super::health::{full_disk, leases};
@@ -109,7 +109,8 @@ impl NodeStartup<'_> {
         let backups = self.start_backups(&service, Arc::clone(&clocks))?;
         let stop = self.start_duties(&service, &shards, &spawners);
         let groups = Vec::from_iter(shards.iter().map(|shard| shard.group().clone()));
-        let witness = Arc::new(Witness::new(network.clone(), groups.clone()));
+        let witness =
+            Arc::new(Witness::new(network.clone(), groups.clone(), self.evidence_files()));
         leases::change_lease(self.controller, self.is_new).await;
         let vacated_addr = if self.takes_part_at_once() {
             None
@@ -151,6 +152,7 @@ impl NodeStartup<'_> {
             page_worker: parts.desk.clone(),
             disk_full: AtomicBool::new(false),
             ballast_released: AtomicBool::new(false),
+            upgradable_since: if self.is_new { None } else { self.controller.upgradable_since() },
             vacated_addr,
             abstains: Mutex::new(None),
             drained: Mutex::new(None),
@@ -187,6 +189,14 @@ impl NodeStartup<'_> {
             Ok(Some(roster)) if lists(&roster, own) => service.coordinator.learn_roster(roster),
             Ok(Some(_) | None) => {}
             Err(error) => crate::warn!(%error, "the stored roster is ignored"),
+        }
+    }
+
+    fn evidence_files(&self) -> EvidenceFiles {
+        EvidenceFiles {
+            disk: Arc::clone(&self.controller.parts.disk),
+            dir: self.controller.dir().to_owned(),
+            log_uuid: self.identity.log_uuid,
         }
     }
 
@@ -232,7 +242,7 @@ impl NodeStartup<'_> {
         free_bytes_min.saturating_add(free_bytes_min / 2)
     }
 
-    /// Learns what changed while the node was down, and checks for a duplicate and for lost writes.
+    /// Looks for a twin, learns what changed while the node was down, and checks for lost writes.
     /// Only then may the node open its peer port and stand for election. Returns its old address if
     /// it has moved.
     async fn consult_members(
@@ -241,16 +251,27 @@ impl NodeStartup<'_> {
         service: &Arc<Service>,
         witness: &Arc<Witness>,
     ) -> Result<Option<String>, NodeError> {
-        let node = self.identity.node;
-        let config = &self.controller.config;
+        // The calls below tell the members this node's state, which a twin must not do.
+        let vacated_addr = Box::pin(self.look_for_twin(network, service)).await?;
         // The cluster may have required or revoked tokens while this node was down.
         let survey = Box::pin(service.survey_access(false, runtime::now() + SURVEY_TIMEOUT));
         let hearing =
             Box::pin(Arc::clone(witness).exchange(service.router.others(), START_TIMEOUT));
-        // Prefer the peers' roster: the local member list may predate the node's last move.
-        let (reported, ..) =
-            futures_util::future::join3(service.coordinator.poll_roster(), survey, hearing).await;
+        futures_util::future::join(survey, hearing).await;
         self.controller.access.await_known_revision();
+        Ok(vacated_addr)
+    }
+
+    /// Fails if another process runs as this node. Returns the node's old address if it has moved.
+    async fn look_for_twin(
+        &self,
+        network: &Network,
+        service: &Service,
+    ) -> Result<Option<String>, NodeError> {
+        let node = self.identity.node;
+        let config = &self.controller.config;
+        // Prefer the peers' roster: the local member list may predate the node's last move.
+        let reported = service.coordinator.poll_roster().await;
         let reported =
             reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
         let stored = self.members.iter().find(|member| member.node == node);

@@ -13,8 +13,9 @@ use holdfast_client::collect::CollectTree;
 use holdfast_ledger::ShardId;
 use holdfast_ledger::shop::history::Volume;
 
-use super::recover::{Ownership, last_volumes};
+use super::recover::last_volumes;
 use super::volumes::{OfflineVolumes, ShardVolume, VolumeProgress};
+use crate::storage::Ownership;
 use crate::storage::history::VolumeFiles;
 use crate::storage::{Identity, ReadOnlyDisk, RealDisk, create_dir_durably};
 

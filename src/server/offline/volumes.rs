@@ -15,8 +15,8 @@ use holdfast_ledger::shop::history::{Volume, VolumeName};
 use holdfast_ledger::{Ledger, ShardId};
 
 use super::backup::spool_directory;
-use super::recover::Ownership;
 use crate::backup::MissingVolumes;
+use crate::storage::Ownership;
 use crate::storage::history::VolumeFiles;
 use crate::storage::{Disk, ReadOnlyDisk, RealDisk};
 

@@ -1,8 +1,8 @@
 //! A member's acknowledgements in one shard, and the proof that it has lost some of them.
 //!
 //! A log that was put back to an earlier snapshot is whole, so only another node can show that it
-//! is old. That *witness* remembers the member's acknowledgements, in memory only. The member
-//! compares them with its own state, and no node judges another (`node/health/witness.rs`).
+//! is old. That *witness* remembers the member's acknowledgements. The member compares them with
+//! its own state, and no node judges another (`node/health/witness/mod.rs`).
 //!
 //! # A healthy node is never condemned
 //!
@@ -60,7 +60,7 @@ impl Acknowledged {
     }
 
     /// Keeps the later parts of two acknowledgements, in whichever order they have arrived.
-    pub(super) fn merge(&mut self, other: Acknowledged) {
+    pub(crate) fn merge(&mut self, other: Acknowledged) {
         if (other.leadership, other.matched) > (self.leadership, self.matched) {
             self.leadership = other.leadership;
             self.matched = other.matched;
@@ -110,6 +110,10 @@ impl Acknowledgements {
         self.0.by_member.lock().get(&member).copied()
     }
 
+    pub(crate) fn all(&self) -> BTreeMap<NodeId, Acknowledged> {
+        self.0.by_member.lock().clone()
+    }
+
     /// Records that a member has denied an entry that it had acknowledged.
     pub(super) fn note_denial(&self, shard: ShardId, member: NodeId) {
         if self.0.deniers.lock().insert(member) {
@@ -140,6 +144,17 @@ impl Group {
         let matched = synced.last_log_id.as_ref().map(position_of).filter(is_of_leadership);
         let committed = applied.filter(is_of_leadership).min(matched);
         Some(Acknowledged { leadership, matched, committed })
+    }
+
+    /// Becomes a witness of a member's own claim, as far as it stands in this replica's log. A
+    /// copy of that member may have a history that the member itself never had.
+    pub(crate) fn witness_claim(&self, member: NodeId, claim: Acknowledged) {
+        let last = self.context.log.state().last.filter(|last| last.leader == claim.leadership);
+        if let Some(matched) = claim.matched.min(last) {
+            let matched = Some(matched);
+            let committed = claim.committed.min(matched);
+            self.acknowledgements.note(member, Acknowledged { matched, committed, ..claim });
+        }
     }
 
     /// Returns a write that this replica lacks, although a witness shows that it was acknowledged.
@@ -301,6 +316,21 @@ mod tests {
             assert_eq!(group.durable_state(), Some(shown(1, 4, 4)));
             follower.disk.set_hung(false);
             until("the sync", || group.durable_state() == Some(shown(1, 9, 9))).await;
+            group.shutdown().await;
+        });
+    }
+
+    #[test]
+    fn claim_counts_only_as_far_as_it_stands_in_the_witnesses_log() {
+        run(async {
+            let Follower { group, _log, .. } = Follower::start().await;
+            let member = NodeId(2);
+            for foreign in [shown(7, 3, 3), Acknowledged::vote(leadership(7))] {
+                group.witness_claim(member, foreign);
+                assert_eq!(group.acknowledgements.of(member), None, "{foreign:?}");
+            }
+            group.witness_claim(member, shown(1, 9, 8));
+            assert_eq!(group.acknowledgements.of(member), Some(shown(1, 4, 4)));
             group.shutdown().await;
         });
     }

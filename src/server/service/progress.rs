@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{NodeId, ShardId};
+use holdfast_ledger::{NodeId, ShardId, UnixMs};
 
 use crate::config::NodeConfig;
-use crate::shard::ShardHandle;
 use crate::shard::leadership::FitnessSurvey;
+use crate::shard::{ShardHandle, TimeError};
 
 /// One node's progress, as it sees it.
 #[derive(Debug, Clone, Default)]
@@ -19,9 +19,36 @@ pub struct NodeProgress {
     pub(crate) unresolved: Vec<UnresolvedName>,
     /// Whether the node has stopped for good, because it lacks writes that it acknowledged.
     pub(crate) has_lost_writes: bool,
+    /// Whether the node has stopped because its files were removed or replaced.
+    pub(crate) has_lost_files: bool,
+    /// When the node first ran this build, if its cluster then had an older schema version.
+    pub(crate) upgradable_since: Option<UnixMs>,
     /// The free bytes that end a shortage of disk space.
     pub(crate) free_bytes_to_recover: u64,
+    /// `None` if the file system has no fixed number of them.
+    pub(crate) inodes: Option<Inodes>,
     pub(crate) memory_shortage: Option<MemoryShortage>,
+}
+
+impl NodeProgress {
+    /// Returns the worst error of each time among the shards that the node leads.
+    pub(crate) fn time_error(&self) -> TimeError {
+        let errors = || self.shards.iter().filter_map(|shard| shard.time_error);
+        let worst = |of: fn(TimeError) -> i64| errors().map(of).max_by_key(|ms| ms.unsigned_abs());
+        TimeError {
+            ledger_ms: worst(|error| error.ledger_ms).unwrap_or(0),
+            calendar_ms: worst(|error| error.calendar_ms).unwrap_or(0),
+            is_disputed: errors().any(|error| error.is_disputed),
+        }
+    }
+}
+
+/// The files that the data directory's file system can still create.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Inodes {
+    pub(crate) free: u64,
+    /// The number that ends a shortage.
+    pub(crate) to_recover: u64,
 }
 
 /// The figures of a node that refuses new orders for lack of memory.
@@ -69,6 +96,8 @@ pub(crate) struct ShardProgress {
     pub(crate) commit_wait: Duration,
     /// A node that has led without entries that this replica has applied.
     pub(crate) forked_leader: Option<NodeId>,
+    /// Only a leader reports this.
+    pub(crate) time_error: Option<TimeError>,
 }
 
 impl ShardProgress {
@@ -80,7 +109,8 @@ impl ShardProgress {
             // The others may have elected a leader that sells. If not, the pause is the finding.
             idle
         } else if shard.is_leader() {
-            ShardProgress { commit_wait: shard.meter.commit_wait(), ..idle }
+            let time_error = shard.time_check.error(&shard.replica().read());
+            ShardProgress { commit_wait: shard.meter.commit_wait(), time_error, ..idle }
         } else {
             ShardProgress { entries_behind: shard.replica().entries_behind(), ..idle }
         }

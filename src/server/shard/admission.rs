@@ -197,7 +197,7 @@ fn shows_hold(answer: &Answer) -> bool {
 /// Returns whether a refused placement competes for stock in an open sale.
 fn would_compete(answer: &Answer, state: &AppliedState) -> bool {
     if let Answer::Refused(Refusal::SaleNotOpen { opens_at, .. }) = answer {
-        return opens_at.zip(state.time()).is_some_and(|(opens_at, now)| opens_at <= now);
+        return opens_at.zip(state.calendar()).is_some_and(|(opens_at, now)| opens_at <= now);
     }
     // The probe of a cart's line answers `Noted` in place of a grant. A line refuses a whole
     // cart only after the cart's own item has granted it.

@@ -10,7 +10,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use super::admission::GateAdmission;
-use super::batcher::{AgreedClock, Batcher};
+use super::agreed_time::{AgreedClock, TimeCheck};
+use super::batcher::Batcher;
 use super::call::CallBatch;
 use super::deadline::millis;
 use super::fence::{Fence, FenceCause};
@@ -42,6 +43,7 @@ pub struct ShardHandle {
     pub(crate) shortages: Arc<Shortages>,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
+    pub(crate) time_check: TimeCheck,
     /// The node's figures. A shard that is opened on its own has none.
     pub(crate) fitness: Fitness,
     digests: Arc<Mutex<DigestStatus>>,
@@ -104,6 +106,7 @@ pub(super) fn assemble(
             lanes,
         },
         abstaining,
+        time_check: TimeCheck(Arc::clone(&clock)),
         fitness: Fitness::new(NodeId::default(), limits.pause_after),
         digests: Arc::default(),
         limits,

@@ -6,6 +6,7 @@
 //! give way to another.
 
 mod admission;
+mod agreed_time;
 mod batcher;
 mod call;
 mod deadline;
@@ -29,7 +30,8 @@ mod status;
 mod tenant_limits;
 mod unit_claims;
 
-pub use batcher::AgreedClock;
+pub(crate) use agreed_time::TimeError;
+pub use agreed_time::{AgreedClock, AgreedTime};
 pub(crate) use batcher::backlog;
 pub(crate) use call::Addressed;
 pub(crate) use deadline::{is_expired, late_or_paused, millis};

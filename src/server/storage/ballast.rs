@@ -48,6 +48,11 @@ impl Ballast {
         self.disk.free_bytes(&self.dir)
     }
 
+    /// As [`Disk::free_inodes`], for the ballast's disk.
+    pub(crate) fn free_inodes(&self) -> io::Result<Option<u64>> {
+        self.disk.free_inodes(&self.dir)
+    }
+
     /// Deletes the file durably. Returns whether it existed.
     ///
     /// # Errors

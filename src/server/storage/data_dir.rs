@@ -3,6 +3,7 @@
 //! ```text
 //! identity      the cluster, node and log that own this data
 //! members       the cluster's members; the same on every node
+//! evidence.a, b what the members have acknowledged, and how far the log is committed
 //! lock          held by the running process
 //! ballast       space for one checkpoint on a full disk
 //! log/          the write-ahead log of all shards
@@ -11,16 +12,18 @@
 //! shard-N/a, b  the two page databases of shard N, with a.seal and b.seal
 //! ```
 //!
-//! The lock admits one node process at a time.
+//! The lock admits one node process at a time. Only the owner can read these files. A directory
+//! that the operator has made keeps its own mode, because it may have other uses.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use holdfast_ledger::ShardId;
 
 pub use super::ballast::Ballast;
+use super::identity::IDENTITY_FILE;
 
 /// The default size of the ballast, in bytes.
 pub const BALLAST_BYTES_DEFAULT: u64 = 64 << 20;
@@ -36,6 +39,18 @@ pub enum DataDirError {
         dir: PathBuf,
         /// ` (pid N)`, or empty if the holder is unknown.
         holder: String,
+    },
+    /// Root would leave files that the node's usual user cannot open.
+    #[error(
+        "the node in {} belongs to the user {user}, and could not open files that root writes. \
+         Start it as that user, as with `sudo -u '#{user}' holdfast serve`",
+        dir.display()
+    )]
+    OfAnotherUser {
+        /// The directory.
+        dir: PathBuf,
+        /// The id of its owner.
+        user: u32,
     },
     /// The directory cannot be created or locked.
     #[error("data directory {}: {error}", dir.display())]
@@ -60,6 +75,25 @@ pub(super) fn holder_of(lock: File) -> String {
 pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     dir.parent().map(fs::create_dir_all).transpose()?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
+/// Takes every right from other users on the entries that have buyers or the cluster's secret.
+/// Earlier builds created them with the usual mode.
+fn hide_contents(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        let is_ours = name.starts_with("shard-")
+            || [IDENTITY_FILE, "log", "events", "history"].contains(&&*name);
+        if is_ours {
+            let mode = entry.path().metadata()?.mode();
+            if mode & 0o077 != 0 {
+                fs::set_permissions(entry.path(), fs::Permissions::from_mode(mode & 0o7700))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// An exclusive lock on a data directory, released on drop.
@@ -101,6 +135,26 @@ impl DataDir {
             crate::warn!(%error, "cannot write the process id to the lock file");
         }
         Ok(DataDir { path, _lock: lock })
+    }
+
+    /// Prepares the locked directory for a node that runs as this process's user.
+    ///
+    /// # Errors
+    ///
+    /// [`DataDirError::OfAnotherUser`].
+    pub(crate) fn claim(&self) -> Result<(), DataDirError> {
+        let Ok(identity) = self.path.join(IDENTITY_FILE).metadata() else { return Ok(()) };
+        if rustix::process::geteuid().is_root() && identity.uid() != 0 {
+            return Err(DataDirError::OfAnotherUser {
+                dir: self.path.clone(),
+                user: identity.uid(),
+            });
+        }
+        // The files may be another user's, who has shared them through their group.
+        if let Err(error) = hide_contents(&self.path) {
+            crate::warn!(%error, "other users may be able to read {}", self.path.display());
+        }
+        Ok(())
     }
 
     /// Returns the directory.

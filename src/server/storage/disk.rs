@@ -8,16 +8,25 @@
 use std::fmt::Debug;
 use std::fs;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::data_dir::create_private_dir;
 use crate::runtime;
+
+/// Tells an open file from every other one, whatever their names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FileId {
+    pub(super) device: u64,
+    pub(super) inode: u64,
+}
 
 /// A real or simulated file system. Methods return the file system's errors unchanged.
 pub trait Disk: Debug + Send + Sync {
-    /// Creates or truncates a file, and opens it for reading and writing.
+    /// Creates or truncates a file, and opens it for reading and writing. Only its owner can read a
+    /// new file.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens an existing file for reading and writing.
@@ -40,8 +49,8 @@ pub trait Disk: Debug + Send + Sync {
     /// Removes a file. Open handles can still read it. Volatile until [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Creates a directory and its missing parents. Each is volatile until [`Disk::sync_dir`] of
-    /// its parent.
+    /// Creates a directory that only its owner can enter, and its missing parents. Each is volatile
+    /// until [`Disk::sync_dir`] of its parent.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Makes a directory's entries durable.
@@ -56,6 +65,9 @@ pub trait Disk: Debug + Send + Sync {
 
     /// Returns the size of the file system that holds `dir`, in bytes.
     fn total_bytes(&self, dir: &Path) -> io::Result<u64>;
+
+    /// Returns how many more files can be created under `dir`, or `None` if there is no such limit.
+    fn free_inodes(&self, dir: &Path) -> io::Result<Option<u64>>;
 
     /// Returns the virtual time that the simulated log driver sleeps for a sync. Zero on a real
     /// disk.
@@ -101,6 +113,9 @@ pub trait DiskFile: Debug + Send + Sync {
 
     /// Returns the file's length.
     fn length(&self) -> io::Result<u64>;
+
+    /// Returns the file's identity, which a removal or a rename does not change.
+    fn id(&self) -> io::Result<FileId>;
 
     /// Fills `buffer` from `offset`.
     ///
@@ -200,9 +215,9 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file =
-            fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
-        Ok(Arc::new(RealFile(file)))
+        let mut options = fs::OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(true).mode(0o600);
+        Ok(Arc::new(RealFile(options.open(path)?)))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -228,7 +243,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        create_private_dir(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -244,6 +259,12 @@ impl Disk for RealDisk {
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(dir)?;
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+    }
+
+    fn free_inodes(&self, dir: &Path) -> io::Result<Option<u64>> {
+        let stat = rustix::fs::statvfs(dir)?;
+        // btrfs, for example, has no table of inodes, and reports zero of zero.
+        Ok((stat.f_files > 0).then_some(stat.f_favail))
     }
 }
 
@@ -271,6 +292,11 @@ impl DiskFile for RealFile {
 
     fn length(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
+    }
+
+    fn id(&self) -> io::Result<FileId> {
+        let found = self.0.metadata()?;
+        Ok(FileId { device: found.dev(), inode: found.ino() })
     }
 }
 

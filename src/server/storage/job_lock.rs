@@ -2,8 +2,9 @@
 
 use std::fs::{File, TryLockError};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+
+use super::Ownership;
 
 /// An exclusive lock on a file, released on drop and when the process ends for any reason.
 #[derive(Debug)]
@@ -12,10 +13,16 @@ pub struct JobLock {
 }
 
 impl JobLock {
-    /// Locks a file, or returns `None` if another job has it. A new file gets the permissions
-    /// `mode`, less the umask.
-    pub fn take(path: &Path, mode: u32) -> io::Result<Option<JobLock>> {
-        let file = File::options().append(true).create(true).mode(mode).open(path)?;
+    /// Locks a file in `dir`, or returns `None` if another job has it. A new file belongs to the
+    /// directory's owner.
+    pub fn take(dir: &Path, name: &str) -> io::Result<Option<JobLock>> {
+        let path = dir.join(name);
+        let file = match Ownership::of(dir)?.create(&path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                File::options().append(true).open(&path)?
+            }
+            created => created?,
+        };
         match file.try_lock() {
             Ok(()) => Ok(Some(JobLock { _file: file })),
             Err(TryLockError::WouldBlock) => Ok(None),

@@ -13,6 +13,7 @@ pub(crate) mod history;
 pub mod identity;
 mod job_lock;
 pub mod log;
+mod ownership;
 pub mod pages;
 pub mod read_only;
 mod sim_disk;
@@ -23,8 +24,8 @@ pub use checkpoint::{
 };
 pub use data_dir::{Ballast, DataDir, DataDirError};
 pub use disk::{
-    DISK_FULL, Disk, DiskFile, RealDisk, create_dir_durably, is_full, measure_sync, read_if_exists,
-    write_durably,
+    DISK_FULL, Disk, DiskFile, FileId, RealDisk, create_dir_durably, is_full, measure_sync,
+    read_if_exists, write_durably,
 };
 pub(crate) use disk::{ends_sync_step, if_exists};
 pub use identity::{Identity, IdentityError};
@@ -33,5 +34,6 @@ pub use log::{
     LogEntry, LogError, LogHealth, LogOptions, LogPosition, NodeLog, ReadOnlyLog, ShardLog,
     ShardLogState,
 };
+pub use ownership::{Ownership, create_owned_dir};
 pub use read_only::{ReadOnlyDir, ReadOnlyDisk};
 pub use sim_disk::{DiskFault, SECTOR_BYTES, SimDisk, UnsyncedChange};

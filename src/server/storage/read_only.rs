@@ -135,9 +135,17 @@ impl Disk for ReadOnlyDisk {
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
         RealDisk.total_bytes(dir)
     }
+
+    fn free_inodes(&self, dir: &Path) -> io::Result<Option<u64>> {
+        RealDisk.free_inodes(dir)
+    }
 }
 
 impl DiskFile for ReadOnlyFile {
+    fn id(&self) -> io::Result<super::FileId> {
+        self.0.id()
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read_at(offset, buffer)
     }

@@ -1,7 +1,7 @@
 //! Protects an open node from web pages that its user visits.
 //!
 //! Only browsers send `Sec-Fetch-Site` and `Origin`, and a page cannot forge them. `Host` and
-//! `Origin` are checked only with `http.hosts`, because a reverse proxy passes on its own name.
+//! `Origin` must be the node's own names, unless it is insecure and lists none.
 
 use std::net::IpAddr;
 

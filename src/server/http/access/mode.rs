@@ -1,16 +1,20 @@
 //! `/admin/v1/access`: the cluster's access mode, and each node's state.
 
+use holdfast_client::api::ProblemKind;
 use holdfast_ledger::SetAccess;
 use utoipa::openapi::Required;
 
 use super::bodies::{AccessStatus, AnonymousBody, ModeBody, ModeName, NodeAccess};
 use super::problems::{MISSING, UNAUTHENTICATED};
 use super::{access_change_doc, access_read_doc};
+use crate::http::admin::all_views;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
+use crate::runtime;
+use crate::service::SURVEY_TIMEOUT;
 
 /// `GET /admin/v1/access`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -66,8 +70,27 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
                       (`--token-file`), to show that you will not be locked out.";
         return Err(HttpError::new(UNAUTHENTICATED, detail).with_reason(MISSING));
     }
+    if !required {
+        refuse_exposure(state, call).await?;
+    }
     let detail = serde_json::to_string(&ModeBody { mode }).unwrap_or_default();
     state.set_access(call, SetAccess::Mode { required }, detail).await
+}
+
+/// Refuses to open a cluster in which a node listens beyond the loopback without `--insecure`. A
+/// node that does not answer stays closed by itself.
+async fn refuse_exposure(state: &HttpState, call: &HttpCall) -> Result<(), HttpError> {
+    let views = all_views(state, call.deadline()?.min(runtime::now() + SURVEY_TIMEOUT)).await;
+    let insisting = views.iter().filter(|view| view["insists_on_tokens"] == true);
+    let nodes = Vec::from_iter(insisting.map(|view| view["node"].to_string())).join(", ");
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "Node {nodes} listens beyond the loopback, so anyone who reaches it would have full \
+         rights. If you mean that, restart each such node with `serve --insecure` first."
+    );
+    Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("exposed"))
 }
 
 pub(crate) fn put_doc() -> RouteDoc {

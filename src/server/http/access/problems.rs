@@ -34,9 +34,9 @@ pub(crate) const UNKNOWN_HOST: ProblemType = ProblemType {
     uri: "/problems/unknown-host",
     status: 421,
     title: "The node does not answer to this name.",
-    explanation: "A node with `http.hosts` answers calls without a token only if `Host` is one of \
-                  those names, `localhost` or an IP address. This stops DNS rebinding. Add the \
-                  name to `http.hosts`, or send a token. Nothing was done.",
+    explanation: "A node answers calls without a token only if `Host` is `localhost`, an IP \
+                  address, or a name in its `http.advertise` or `http.hosts`. This stops DNS \
+                  rebinding. Add the name to `http.hosts`, or send a token. Nothing was done.",
     ..UNAUTHENTICATED
 };
 

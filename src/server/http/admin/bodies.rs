@@ -51,6 +51,10 @@ pub(crate) struct ClusterBody {
     /// The schema version that the cluster writes, and those that the answering node reads.
     #[schema(required = false)]
     pub schema: api::Schema,
+    /// How long this node has been able to read a later schema version than the cluster's, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub upgradable_for_ms: Option<u64>,
     /// The answering node's log and the disk under it.
     #[schema(required = false)]
     pub disk: api::NodeDisk,
@@ -106,6 +110,10 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     // An alert instead would fail `holdfast status`.
     pub open_on_public_address: bool,
+    /// True if this node listens beyond the loopback without `--insecure`; absent otherwise. The
+    /// cluster cannot be opened then.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub insists_on_tokens: bool,
 }
 
 /// The cluster as each member sees it. Only a node itself knows its disk and its version.

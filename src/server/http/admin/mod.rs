@@ -21,6 +21,7 @@ use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
 use crate::routing::MemberSpec;
+use crate::runtime::Instant;
 use crate::service::{LogStatus, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 
@@ -38,9 +39,14 @@ pub(crate) fn cluster_doc() -> RouteDoc {
 /// `GET /admin/v1/cluster/views`
 pub(crate) async fn views(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut views = state.collect_reports(&ReportRequest::Cluster, call.deadline()?).await;
+    response::ok(&ClusterViews { views: all_views(state, call.deadline()?).await })
+}
+
+/// Returns this node's view, and then those of the members that answer in time.
+pub(super) async fn all_views(state: &HttpState, deadline: Instant) -> Vec<serde_json::Value> {
+    let mut views = state.collect_reports(&ReportRequest::Cluster, deadline).await;
     views.insert(0, serde_json::to_value(own_view(state)).expect("a view serialises"));
-    response::ok(&ClusterViews { views })
+    views
 }
 
 pub(crate) fn views_doc() -> RouteDoc {
@@ -87,6 +93,9 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
     let backup_age = state.node.backups().and_then(|backups| backups.age());
     let backup_overdue = state.node.backups().and_then(|backups| backups.overdue());
     let memory = MemoryUse::read();
+    let progress = state.node.progress();
+    let is_upgradable = status.schema.active < status.schema.reads.newest;
+    let upgradable_since = progress.upgradable_since.filter(|_| is_upgradable);
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
         lineage: state.node.backups().map(|it| crate::routing::uuid_hex(&it.lineage())),
@@ -100,6 +109,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         failures_tolerated: failures_tolerated(status),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         schema: api::Schema { active: status.schema.active.0, reads: range(status.schema.reads) },
+        upgradable_for_ms: upgradable_since.map(|at| status.wall_clock.0.saturating_sub(at.0)),
         disk: disk(&status.log),
         clock: api::NodeClock {
             agrees: status.clocks.agrees,
@@ -112,7 +122,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
             election_max_ms: status.timers.election_max,
             pause_after_ms: status.timers.pause_after,
         },
-        troubles: alerts::alerts(status, &state.node.progress(), state.node.abstention().as_ref()),
+        troubles: alerts::alerts(status, &progress, state.node.abstention().as_ref()),
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
@@ -125,6 +135,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         restore: None,
         stopped: status.stopped.clone(),
         open_on_public_address: state.access.is_open_on_public_address(),
+        insists_on_tokens: state.access.insists_on_tokens(),
     }
 }
 

@@ -8,7 +8,7 @@ use holdfast_ledger::{PauseReason, SchemaVersion};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{BEHIND_ENTRIES_MAX, progress};
+use super::{BEHIND_ENTRIES_MAX, progress, time};
 use crate::http::{HttpState, health};
 use crate::membership::UnrecordedMove;
 use crate::routing::MemberSpec;
@@ -33,7 +33,7 @@ pub(crate) struct NodeAlert {
     /// The remedy, with a command where possible.
     pub act: String,
     /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner`,
-    /// `short-disk`, `short-memory`, `awaits-upgrade` or `other`. Kinds may be added.
+    /// `short-disk`, `short-memory`, `awaits-upgrade`, `ledger-time` or `other`. Kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -64,6 +64,8 @@ pub enum AlertKind {
     ShortMemory,
     /// The reporting node sells nothing under the cluster's schema version.
     AwaitsUpgrade,
+    /// Ledger time differs from the clocks, which mends itself.
+    LedgerTime,
     #[serde(other)]
     Other,
 }
@@ -97,6 +99,16 @@ pub(crate) fn alerts(
                  majority: holdfast recover --help"
             ),
         ));
+    } else if let Some(why) = status.stopped.as_ref().filter(|_| progress.has_lost_files) {
+        found.push(broken(
+            format!("node {own} takes no part: {why}"),
+            "every shard has one replica fewer. The process still has the removed log open",
+            format!(
+                "if the other nodes are a majority, restart this one on an empty directory, and \
+                 run: holdfast node replace {own} --machine URL. Otherwise do not stop it, and \
+                 save its log: docs/operating/failures.md#a-nodes-files-were-removed"
+            ),
+        ));
     } else if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
         found.push(broken(
             format!("node {own} takes no part, for good: {why}"),
@@ -121,6 +133,7 @@ pub(crate) fn alerts(
     }
     found.extend(disk_alerts(status, progress));
     found.extend(progress.memory_shortage.map(|shortage| memory_alert(status, shortage)));
+    found.extend(time::alert(status, progress.time_error()));
     found.extend(clock_alerts(status));
     found.extend(abstention.and_then(|it| abstention_alert(status, progress, it)));
     found.extend(progress::alerts(status, progress));
@@ -178,13 +191,7 @@ pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<NodeAlert> {
 fn disk_alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
     let log = &status.log;
     let own = status.node;
-    let free = log.disk_free_bytes >> 20;
-    let needed = progress.free_bytes_to_recover.max(log.disk_floor_bytes).div_ceil(1 << 20);
-    let make_room = format!(
-        "enlarge the disk, or delete files outside {}, until more than {needed} MiB are free; \
-         no restart is needed",
-        status.data_dir
-    );
+    let DiskShortage { free, make_room } = DiskShortage::of(status, progress);
     let mut found = Vec::new();
     if let Some(why) = &log.failed {
         found.push(broken(
@@ -194,13 +201,13 @@ fn disk_alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
         ));
     } else if log.waits_for_room_ms.is_some() {
         found.push(broken(
-            format!("node {own}: the disk is full: the log waits for room ({free} MiB free)"),
+            format!("node {own}: the disk is full: the log waits for room ({free} free)"),
             "the node neither leads nor replicates; acknowledged writes are safe",
             make_room,
         ));
     } else if log.disk_full {
         let alert = broken(
-            format!("node {own}: the disk has too little space ({free} MiB free)"),
+            format!("node {own}: the disk has too little space ({free} free)"),
             "nodes with free space take over its shards and sell. Without such nodes new holds \
              are shed, but confirm, release and extend still work",
             make_room,
@@ -224,6 +231,37 @@ fn disk_alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
         ));
     }
     found
+}
+
+/// The texts about the room that a disk lacks: bytes, inodes or both.
+struct DiskShortage {
+    free: String,
+    make_room: String,
+}
+
+impl DiskShortage {
+    fn of(status: &NodeStatus, progress: &NodeProgress) -> DiskShortage {
+        let free_bytes = status.log.disk_free_bytes;
+        let needed_bytes = progress.free_bytes_to_recover.max(status.log.disk_floor_bytes);
+        let inodes = progress.inodes.filter(|inodes| inodes.free < inodes.to_recover);
+        let mut free = Vec::new();
+        let mut needed = Vec::new();
+        if free_bytes < needed_bytes || inodes.is_none() {
+            free.push(format!("{} MiB", free_bytes >> 20));
+            needed.push(format!("{} MiB", needed_bytes.div_ceil(1 << 20)));
+        }
+        if let Some(inodes) = inodes {
+            free.push(format!("{} inodes", inodes.free));
+            needed.push(format!("{} inodes (df -i)", inodes.to_recover));
+        }
+        let make_room = format!(
+            "enlarge the disk, or delete files outside {}, until more than {} are free; no restart \
+             is needed",
+            status.data_dir,
+            needed.join(" and ")
+        );
+        DiskShortage { free: free.join(" and "), make_room }
+    }
 }
 
 fn memory_alert(status: &NodeStatus, shortage: MemoryShortage) -> NodeAlert {

@@ -12,6 +12,7 @@ pub(super) mod overload;
 mod progress;
 pub(super) mod restore;
 pub(super) mod tenants;
+mod time;
 mod timers;
 pub(super) mod tokens;
 

@@ -171,13 +171,22 @@ fn node_metrics(m: &mut Scrape, status: &NodeStatus, progress: &NodeProgress) {
     m.millis("uptime_seconds", "Time since the node started", status.uptime_ms);
     m.flag("stopped", "Whether the node has stopped serving its cluster", status.stopped.is_some());
     let help = "Whether the node has stopped because it lacks writes that it acknowledged";
-    m.flag("lost_writes", help, progress.has_lost_writes);
+    m.flag("lost_writes", help, progress.has_lost_writes || progress.has_lost_files);
     m.flag("abstains", "Whether the node declines to be elected", status.abstains.is_some());
     let clocks = &status.clocks;
     m.flag("clock_agrees", "Whether the clock agrees with a majority", clocks.agrees);
     m.flag("clock_wild", "Whether the clock is too far from a majority", clocks.wild);
     let help = "The largest clock offset at which a node may lead";
     m.millis("clock_offset_allowed_seconds", help, clocks.offset_ms_max);
+    let error = progress.time_error();
+    let help =
+        "Ledger time minus the majority's clock, at worst, on the shards that the node leads";
+    m.float("ledger_time_error_seconds", help, error.ledger_ms as f64 / 1e3);
+    let help = "The same for the calendar time, by which sales open and close";
+    m.float("calendar_error_seconds", help, error.calendar_ms as f64 / 1e3);
+    if let Some(inodes) = progress.inodes {
+        m.gauge("disk_free_inodes", "Files that the data disk can still create", inodes.free);
+    }
     m.by("peer", &clocks.offset_ms, |m, ms| {
         m.float("clock_offset_seconds", "A peer's clock minus this node's", *ms as f64 / 1e3);
     });

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::cluster::access::AccessMark;
 
-use super::operator_file;
+use super::{exposure, operator_file};
 use crate::access::LocalAccess;
 use crate::config::{AccessMode, NodeConfig, PeerPlain};
 use crate::http::host_name;
@@ -21,14 +21,18 @@ impl NodeController {
         };
         self.reset_access(mark).map_err(|error| NodeError::io("the access mode", error))?;
         self.access.set_lacks_replica(!has_members);
-        let hosts = http.hosts.as_deref().map(|list| {
-            let hosts = list.split(',').chain(http.advertise.as_deref());
-            hosts.map(|host| host_name(host.trim()).to_owned()).collect::<Vec<_>>()
+        let is_public = exposure::is_public(http.listen);
+        // A mesh or a balancer passes on names that the node cannot know.
+        let hosts = (http.hosts.is_some() || !is_public).then(|| {
+            let listed = http.hosts.iter().flat_map(|list| list.split(','));
+            let hosts = listed.chain(http.advertise.as_deref());
+            Vec::from_iter(hosts.map(|host| host_name(host.trim()).to_owned()))
         });
         let local = LocalAccess {
             operator_hash: self.operator_hash()?,
             hosts,
-            is_public: !http.listen.ip().to_canonical().is_loopback(),
+            is_public,
+            insists_on_tokens: exposure::insists_on_tokens(&self.config),
             has_api_tls: http.tls_cert.is_some(),
             requires_peer_tls: peer.tls_cert.is_some() && peer.plain == PeerPlain::Refuse,
         };
@@ -51,6 +55,11 @@ impl NodeController {
             self.warn_if_exposed();
         }
         Ok(())
+    }
+
+    /// Returns whether this node may become a member of a cluster with this mark.
+    pub(in crate::node) fn accepts_access(&self, mark: AccessMark) -> bool {
+        mark.is_required() || !self.access.insists_on_tokens()
     }
 
     fn warn_if_exposed(&self) {

@@ -42,6 +42,11 @@ pub(crate) enum BootstrapError {
     ClientNotCreated(CallError),
     #[error("the cluster did not let this node in: {detail}")]
     JoinRefused { detail: String },
+    #[error(
+        "the cluster requires no token, and this node listens beyond the loopback. Run `holdfast \
+         access require` first, or start this node with --insecure, and repeat the join"
+    )]
+    ClusterIsOpen,
     #[error("invalid join response: {0}")]
     InvalidJoinResponse(serde_json::Error),
     #[error("the join response has no tag key")]

@@ -185,6 +185,9 @@ impl NodeController {
         let admitted: JoinResponse =
             serde_json::from_value(answer).map_err(BootstrapError::InvalidJoinResponse)?;
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(()) };
+        if !self.accepts_access(admitted.access) {
+            return Err(BootstrapError::ClusterIsOpen);
+        }
         let offer = admitted.adopt()?;
         let members = admitted.members();
         let node = offer.node;

@@ -1,13 +1,14 @@
 //! The small files that a node keeps beside its identity.
 
 pub(super) mod adoption;
+pub(super) mod evidence;
 
 use std::io;
 use std::marker::PhantomData;
 use std::path::Path;
 
 use holdfast_ledger::cluster::access::AccessMark;
-use holdfast_ledger::{Roster, SchemaVersion, format::codec};
+use holdfast_ledger::{Roster, SchemaVersion, UnixMs, format::codec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -30,6 +31,9 @@ pub(super) const ROSTER: RecordFile<Roster> = RecordFile::new("roster", 0x0405, 
 pub(super) const LOST_WRITES: RecordFile<()> = RecordFile::new("lost-writes", 0x0406, 1 << 10);
 /// The lease of the last process, in ms. Without the file, it was the default.
 pub(super) const LEASE: RecordFile<u64> = RecordFile::new("lease", 0x0407, 1 << 10);
+/// The newest schema version of this build, and the time at which such a build first ran here.
+pub(super) const BUILD: RecordFile<(SchemaVersion, UnixMs)> =
+    RecordFile::new("build", 0x0408, 1 << 10);
 /// The newest known access mode and revision. It keeps the node closed while its replica of shard 0
 /// is empty or behind.
 pub(crate) const ACCESS: RecordFile<AccessMark> = RecordFile::new("access", 0x0410, 1 << 10);

@@ -24,8 +24,8 @@ use crate::peer::{Address, Lane, Link, Network};
 use crate::routing::{MemberSpec, uuid_bytes};
 use crate::runtime::{self, Instant, suspend};
 use crate::service::ClockStatus;
-use crate::shard::Abstaining;
 use crate::shard::leadership::Fitness;
+use crate::shard::{Abstaining, AgreedTime};
 
 /// The frame kind of a time request. The body is empty.
 pub(crate) const CLOCK_FRAME: u16 = 33;
@@ -135,9 +135,22 @@ impl Clocks {
     }
 
     /// Returns the wall clock if a majority of all members' clocks agrees with it now.
-    pub(crate) fn agreed(&self) -> Option<UnixMs> {
-        let wall = self.wall.now();
-        agreement(&self.offsets(wall, suspend::now()), self.offset_ms_max).agrees.then_some(wall)
+    pub(crate) fn agreed(&self) -> Option<AgreedTime> {
+        let now = self.wall.now();
+        let offsets = self.offsets(now, suspend::now());
+        let tolerance_ms = self.offset_ms_max;
+        if !agreement(&offsets, tolerance_ms).agrees {
+            return None;
+        }
+        let far = offsets.iter().flatten().filter(|offset| offset.unsigned_abs() > tolerance_ms);
+        let contradicting =
+            far.map(|offset| UnixMs(now.0.saturating_add_signed(*offset))).collect();
+        Some(AgreedTime {
+            now,
+            tolerance_ms,
+            contradicting,
+            lacks_a_member: offsets.contains(&None),
+        })
     }
 
     /// Returns the median of the members' wall clocks.
@@ -397,14 +410,14 @@ mod tests {
         let wall = WallClock::with_offset(Arc::clone(&offset));
         let clocks =
             Clocks::new(NodeId(1), wall.clone(), BOUND, &members(3), Abstaining::default());
-        assert_eq!(clocks.agreed(), None, "nobody was asked yet");
+        assert!(clocks.agreed().is_none(), "nobody was asked yet");
         let now = runtime::now();
         for node in [2, 3] {
             clocks.record_sample(NodeId(node), report(wall.now(), 100), now, now);
         }
         assert!(clocks.agreed().is_some());
         offset.store(-3_600_000, Ordering::Relaxed);
-        assert_eq!(clocks.agreed(), None);
+        assert!(clocks.agreed().is_none());
         clocks.update_skew();
         assert!(clocks.is_skewed());
         offset.store(0, Ordering::Relaxed);

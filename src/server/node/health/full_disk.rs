@@ -2,8 +2,8 @@
 //!
 //! Free space is checked once a second, and event files are deleted first when it runs short.
 //!
-//! Below [`free_bytes_min`] the node sheds new placements,
-//! deletes its ballast file and checkpoints every shard so that the log can be purged. The health
+//! Below [`free_bytes_min`] or [`INODES_MIN`] the node sheds new placements, deletes its ballast
+//! file and checkpoints every shard so that the log can be purged. The health
 //! monitor meanwhile transfers leaderships to members with space, and a log that runs out of space
 //! waits instead of failing. When space returns, the node restores the ballast and accepts
 //! placements again.
@@ -20,6 +20,19 @@ use crate::storage::{Ballast, Disk};
 
 /// Time between checks of free space.
 const SPACE_EVERY: Duration = Duration::from_secs(1);
+
+/// The free inodes below which placements are shed. They leave the log and the checkpoints of 64
+/// shards their new files.
+const INODES_MIN: u64 = 512;
+/// The free inodes from which a full disk takes placements again.
+pub(crate) const INODES_TO_RECOVER: u64 = INODES_MIN + INODES_MIN / 4;
+
+/// The room on a disk.
+#[derive(Debug, Clone, Copy)]
+struct Room {
+    bytes: u64,
+    inodes: u64,
+}
 
 /// The action that the free space calls for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,15 +93,17 @@ pub(crate) fn release_ballast_for_start(config: &NodeConfig, parts: &Parts) {
 pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits) {
     while let Some(live) = running.upgrade() {
         let ballast = Arc::clone(&live.ballast);
-        let probed =
-            live.page_worker.run(move || Ok((ballast.free_bytes()?, ballast.is_there()))).await;
-        let probed: std::io::Result<(u64, bool)> = probed.flatten();
+        let probe = move || {
+            let inodes = ballast.free_inodes()?.unwrap_or(u64::MAX);
+            Ok((Room { bytes: ballast.free_bytes()?, inodes }, ballast.is_there()))
+        };
+        let probed: std::io::Result<(Room, bool)> = live.page_worker.run(probe).await.flatten();
         match probed {
             Ok((free, held)) => {
                 let holds_ballast = limits.ballast_bytes == 0 || held;
                 live.ballast_released.store(!holds_ballast, Ordering::Relaxed);
                 let for_ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
-                if live.feed.store().give_way(free, for_ballast.saturating_mul(2)).await {
+                if live.feed.store().give_way(free.bytes, for_ballast.saturating_mul(2)).await {
                     continue;
                 }
                 let full = live.disk_full.load(Ordering::Relaxed);
@@ -105,9 +120,12 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
     }
 }
 
-/// Classifies `free` bytes, given whether the disk was full and whether the ballast exists.
-fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimits) -> DiskSpace {
-    match (free < limits.free_bytes_min, free >= limits.free_bytes_to_recover(holds_ballast)) {
+/// Classifies the room, given whether the disk was full and whether the ballast exists.
+fn classify_space(free: Room, full: bool, holds_ballast: bool, limits: &SpaceLimits) -> DiskSpace {
+    let is_short = free.bytes < limits.free_bytes_min || free.inodes < INODES_MIN;
+    let has_recovered = free.bytes >= limits.free_bytes_to_recover(holds_ballast)
+        && free.inodes >= INODES_TO_RECOVER;
+    match (is_short, has_recovered) {
         (true, _) => DiskSpace::Full,
         (false, true) if full || !holds_ballast => DiskSpace::Recovered,
         (false, true | false) => DiskSpace::Enough,
@@ -115,7 +133,7 @@ fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimi
 }
 
 /// Sheds placements. When the disk first fills, also releases the ballast and purges the log.
-async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
+async fn make_room(live: &RunningNode, free: Room, was_full: bool) {
     for shard in &live.shards {
         shard.shed_places(true);
     }
@@ -123,7 +141,7 @@ async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
     if was_full {
         return;
     }
-    crate::error!(free, "the disk is full: new holds are refused until space is freed");
+    crate::error!(?free, "the disk is full: new holds are refused until space is freed");
     let ballast = Arc::clone(&live.ballast);
     match live.page_worker.run(move || ballast.release()).await.flatten() {
         Ok(true) => crate::warn!("released the ballast to checkpoint each shard"),
@@ -187,8 +205,17 @@ mod tests {
             (124, true, true, DiskSpace::Enough),
             (125, true, true, DiskSpace::Recovered),
         ] {
-            let judged = classify_space(free, full, held, &limits);
+            let judged =
+                classify_space(Room { bytes: free, inodes: u64::MAX }, full, held, &limits);
             assert_eq!(judged, expected, "{free} free, full: {full}, ballast: {held}");
         }
+    }
+
+    #[test]
+    fn lack_of_inodes_sheds_however_many_bytes_are_free() {
+        let limits = SpaceLimits { free_bytes_min: 100, ballast_bytes: 50 };
+        let judge = |inodes| classify_space(Room { bytes: 1_000, inodes }, true, false, &limits);
+        let expected = [DiskSpace::Full, DiskSpace::Enough, DiskSpace::Recovered];
+        assert_eq!([511, 639, 640].map(judge), expected);
     }
 }

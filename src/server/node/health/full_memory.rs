@@ -1,13 +1,13 @@
-//! The node's response to memory that runs short, if `memory.used_percent_max` is set.
+//! The node's response to memory that runs short.
 //!
-//! From that share of its limit on, the node refuses new orders on the shards that it leads. It
+//! From `memory.used_percent_max` on, the node refuses new orders on the shards that it leads. It
 //! hands none over: every node holds the same data, so a successor would only fill this node's
 //! replica instead.
 
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::config::NodeConfig;
+use crate::config::{MemorySection, NodeConfig};
 use crate::http::MemoryUse;
 use crate::node::running::RunningNode;
 use crate::runtime;
@@ -27,8 +27,13 @@ pub(super) struct MemoryThreshold {
 impl MemoryThreshold {
     /// Returns `None` if the setting is off.
     pub(super) fn of(config: &NodeConfig) -> Option<MemoryThreshold> {
-        let percent = config.memory.used_percent_max;
-        (percent > 0).then_some(MemoryThreshold { percent })
+        let percent = match config.memory.used_percent_max {
+            // Copies of the configuration of 0.1.1 have this value, which nobody has chosen.
+            0 => MemorySection::default().used_percent_max,
+            percent => percent,
+        };
+        // A simulated node has no memory of its own.
+        (percent < 100 && !cfg!(feature = "sim")).then_some(MemoryThreshold { percent })
     }
 
     /// Returns the shortage that `memory` shows, given whether the last check found one.
@@ -99,8 +104,15 @@ mod tests {
         }
     }
 
+    #[cfg(not(feature = "sim"))]
     #[test]
-    fn default_refuses_nothing() {
-        assert!(MemoryThreshold::of(&NodeConfig::default()).is_none());
+    fn orders_stop_at_85_percent_unless_the_operator_chooses_100() {
+        let mut config = NodeConfig::default();
+        let percent = |config: &NodeConfig| MemoryThreshold::of(config).map(|it| it.percent);
+        assert_eq!(percent(&config), Some(85));
+        for (set, expected) in [(0, Some(85)), (99, Some(99)), (100, None)] {
+            config.memory.used_percent_max = set;
+            assert_eq!(percent(&config), expected, "{set}");
+        }
     }
 }

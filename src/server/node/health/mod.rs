@@ -7,6 +7,7 @@ pub(super) mod full_memory;
 pub(super) mod leases;
 pub(super) mod links;
 pub(super) mod log_status;
+mod lost_files;
 pub(super) mod monitor;
 pub(super) mod overload;
 pub(super) mod supervision;

@@ -17,7 +17,8 @@ use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, watch_space};
 use super::full_memory::{MemoryThreshold, watch_memory};
 use super::links::watch_links;
-use super::witness::watch_witnesses;
+use super::lost_files::watch_files;
+use super::witness::{keep_evidence, watch_witnesses};
 use crate::config::NodeConfig;
 use crate::node::controller::{NodeController, StopReason};
 use crate::node::limits::ms;
@@ -123,6 +124,10 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     main_thread(Box::pin(vital::task("the witness watch", witnesses)));
     let health = watch_health(Arc::downgrade(controller), live.clone(), config.clone());
     main_thread(Box::pin(vital::task("the health watch", health)));
+    let files = watch_files(Arc::downgrade(controller), running.log.open_files());
+    main_thread(Box::pin(vital::task("the file watch", files)));
+    let evidence = keep_evidence(live.clone());
+    main_thread(Box::pin(vital::task("the evidence", evidence)));
     let space = SpaceLimits::of(config);
     main_thread(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
     if let Some(threshold) = MemoryThreshold::of(config) {

@@ -22,6 +22,7 @@ use crate::clock::WallClock;
 use crate::config::NodeConfig;
 use crate::http::{self, ServiceStage};
 use crate::node::NodeError;
+use crate::node::access::exposure;
 use crate::node::controller::{NodeController, StopReason};
 use crate::node::handle::NodeHandle;
 use crate::node::health::full_disk;
@@ -137,6 +138,7 @@ impl Node {
             return Err(NodeError::Mismatch(message.to_owned()));
         }
         let tls = certificates::load(&config)?;
+        exposure::check(&config, &RealDisk)?;
         let sending = WebhookDuty::configure(&config.events)?;
         let _certificates = CertificateWatcher::start(tls.clone())?;
         let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
@@ -149,6 +151,7 @@ impl Node {
         if data_dir.path().join(RETIRED_FILE).exists() {
             return Err(NodeError::Retired { dir: data_dir.path().to_path_buf() });
         }
+        data_dir.claim()?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let ports = HttpPorts::bind(&config)?;
         if let Err(error) = full_disk::ballast(&config, &disk).restore() {

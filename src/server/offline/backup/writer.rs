@@ -7,9 +7,9 @@
 //! the logs of two jobs only overlap.
 
 use std::cell::Cell;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::backup::{BackupFrame, BackupMark};
 use crate::storage::identity::IDENTITY_FILE;
-use crate::storage::{Disk, JobLock, RealDisk, create_dir_durably, is_full};
+use crate::storage::{Disk, JobLock, Ownership, RealDisk, create_owned_dir, if_exists, is_full};
 
 const NO_LOGS: WantedLogs = WantedLogs::ExpiredAt(UnixMs(0));
 
@@ -38,9 +38,9 @@ pub enum BackupJob {
 }
 
 impl BackupJob {
-    fn hidden_file(self, dir: &Path, extension: &str) -> PathBuf {
+    fn hidden_name(self, extension: &str) -> String {
         let kind = if self == BackupJob::Base { "base" } else { "follow" };
-        dir.join(format!(".{kind}.{extension}"))
+        format!(".{kind}.{extension}")
     }
 }
 
@@ -102,7 +102,7 @@ impl BackupWriter {
         }
         let mut writer = BackupWriter {
             job,
-            partial_path: job.hidden_file(dir, "partial"),
+            partial_path: dir.join(job.hidden_name("partial")),
             cutter: FileCutter::default(),
             cluster_id: directory.cluster().map(|(id, _)| id),
             resume: None,
@@ -349,9 +349,8 @@ fn require_volume(path: &Path, device: u64) -> io::Result<()> {
 
 fn create_and_lock(dir: &Path, job: BackupJob) -> Result<JobLock, BackupFileError> {
     let failed = |error| write_fault(error).at(dir);
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
-    create_dir_durably(&RealDisk, &std::path::absolute(dir).map_err(failed)?).map_err(failed)?;
-    let lock = JobLock::take(&job.hidden_file(dir, "lock"), 0o600).map_err(failed)?;
+    create_owned_dir(dir).map_err(failed)?;
+    let lock = JobLock::take(dir, &job.hidden_name("lock")).map_err(failed)?;
     lock.ok_or_else(|| FileFault::Locked.at(dir))
 }
 
@@ -366,10 +365,13 @@ fn device_of(dir: &Path) -> io::Result<u64> {
     Err(io::ErrorKind::NotFound.into())
 }
 
-/// Creates or empties a file that only its owner can read: a backup has the cluster's key.
+/// Creates or replaces a file that only the directory's owner can read: a backup has the cluster's
+/// key.
 fn private_file(path: &Path, device: u64) -> io::Result<File> {
-    require_volume(path.parent().unwrap_or(path), device)?;
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+    let dir = path.parent().unwrap_or(path);
+    require_volume(dir, device)?;
+    if_exists(std::fs::remove_file(path))?;
+    Ownership::of(dir)?.create(path)
 }
 
 fn write_fault(error: io::Error) -> FileFault {

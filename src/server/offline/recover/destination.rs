@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 
 use holdfast_ledger::Ledger;
 
-use super::ownership::Ownership;
 use super::{RecoverError, refusal, unwritten};
+use crate::storage::Ownership;
 use crate::storage::data_dir::{LOCK_FILE, create_private_dir};
 use crate::storage::history::HISTORY_DIR;
 use crate::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};

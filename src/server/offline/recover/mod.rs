@@ -19,7 +19,6 @@ mod destination;
 mod directory;
 mod links;
 mod majority;
-mod ownership;
 mod pause;
 mod plan;
 mod reconciliation;
@@ -50,7 +49,6 @@ use self::destination::NewDirectory;
 pub use self::destination::{OperatorFile, RESUME_FILE, require_empty};
 use self::directory::write_new;
 pub use self::majority::Voters;
-pub(super) use self::ownership::Ownership;
 pub use self::plan::{
     ItemWarning, RecoverOverrides, RecoveredCluster, RecoveredShard, RecoveryPlan,
 };

@@ -38,6 +38,11 @@ impl AppliedState {
         Some(UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))))
     }
 
+    /// Estimates calendar time now; `None` without a base.
+    pub(crate) fn calendar(&self) -> Option<UnixMs> {
+        Some(UnixMs(self.time()?.0.saturating_add_signed(self.ledger.calendar_offset_ms())))
+    }
+
     /// Returns whether a deadline or a sale's opening or closing time may have passed since the
     /// last entry. A refusal from this state could then be wrong.
     pub(crate) fn is_behind(&self) -> bool {

@@ -5,20 +5,20 @@
 //! and bounds every wait.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use holdfast_ledger::{Answer, HoldState, LeaderId, PREFETCH_MAX, PauseReason, UnixMs};
+use holdfast_ledger::{Answer, HoldState, LeaderId, PREFETCH_MAX, PauseReason};
 use tokio::sync::mpsc;
 
 use self::linger::{ActiveWork, Linger};
 use self::load::SustainedLoad;
 use self::queue_age::QueueClock;
+use super::agreed_time::AgreedClock;
 use super::call::{CallBatch, GateLane, QueuedStatement};
 use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
-use super::ledger_time::StampSource;
+use super::ledger_time::{AppliedTime, EntryTime, StampSource};
 use super::limits::ShardLimits;
 use super::request::{Outcome, Reply, Statement};
 use super::tenant_limits::change_of;
@@ -40,9 +40,6 @@ struct EntryShare {
     bytes: usize,
     commands: usize,
 }
-
-/// Returns the wall clock, or `None` while it does not agree with a majority of the members.
-pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
 
 /// An entry that was handed to Raft and is not decided.
 #[derive(Debug)]
@@ -252,9 +249,12 @@ impl Batcher {
             return None;
         }
         // Without a stamp the commands stay queued, up to their age limit.
-        let stamp = self.stamp(leader)?;
+        let time = self.stamp(leader)?;
         let schema = self.group.replica().schema.version();
         let mut builder = EntryBuilder::new(self.limits.entry_bytes_max, schema);
+        if let Some(offset_ms) = time.calendar_offset_ms {
+            builder.move_calendar(offset_ms);
+        }
         let mut commands = Vec::new();
         let whole = EntryShare { bytes: usize::MAX, commands: self.entry_commands_max() };
         // The finish lane goes first, but leaves half of the entry to waiting placements.
@@ -280,7 +280,7 @@ impl Batcher {
             commands,
             in_doubt: false,
         });
-        Some(PreparedEntry { ticket, leader, payload: builder.finish(stamp) })
+        Some(PreparedEntry { ticket, leader, payload: builder.finish(time.stamp) })
     }
 
     fn entry_commands_max(&self) -> usize {
@@ -317,12 +317,15 @@ impl Batcher {
         }
     }
 
-    fn stamp(&mut self, leader: LeaderId) -> Option<UnixMs> {
+    fn stamp(&mut self, leader: LeaderId) -> Option<EntryTime> {
         let state = self.group.replica().read();
-        let applied = state.ledger.now();
-        let stamped = state.stamped;
+        let applied = AppliedTime {
+            now: state.ledger.now(),
+            calendar_offset_ms: state.ledger.calendar_offset_ms(),
+            stamped: state.stamped,
+        };
         drop(state);
-        self.stamps.stamp(leader, suspend::now(), applied, stamped, (self.clock)())
+        self.stamps.stamp(leader, suspend::now(), applied, (self.clock)().as_ref())
     }
 
     fn decided(&mut self, ticket: u64, result: Result<Applied, ProposeError>) {

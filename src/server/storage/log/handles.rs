@@ -19,8 +19,8 @@ use super::queue::{LogQueue, LogRequest, SubmitError, SyncCallback};
 use super::segment::ShardMark;
 use super::stream::first_removed;
 use super::{
-    Log, LogEntry, LogError, LogHealth, LogOptions, LogPosition, LogRecord, ShardLogState,
-    VOTE_BYTES_MAX,
+    Log, LogEntry, LogError, LogHealth, LogOptions, LogPosition, LogRecord, OpenLogFiles,
+    ShardLogState, VOTE_BYTES_MAX,
 };
 use crate::runtime::Instant;
 use crate::storage::disk::Disk;
@@ -31,6 +31,7 @@ pub struct NodeLog {
     shared: Arc<LogShared>,
     end: oneshot::Receiver<io::Result<()>>,
     options: LogOptions,
+    files: OpenLogFiles,
 }
 
 impl fmt::Debug for NodeLog {
@@ -70,9 +71,10 @@ impl NodeLog {
     ) -> Result<NodeLog, LogError> {
         let (log, shards) = Log::open(&disk, dir, uuid, &options)?;
         let queue = LogQueue::new(options.queue_bytes_max, options.queue_requests_max);
+        let files = log.open_files();
         let (shared, end) =
             driver::start(log, shards, queue).map_err(|error| LogError::io(dir, error))?;
-        Ok(NodeLog { shared, end, options })
+        Ok(NodeLog { shared, end, options, files })
     }
 
     /// Returns one shard's view, which is empty for a new shard.
@@ -86,6 +88,10 @@ impl NodeLog {
     /// Returns the log's health without waiting for the disk.
     pub fn health(&self) -> LogHealth {
         self.shared.health()
+    }
+
+    pub(crate) fn open_files(&self) -> OpenLogFiles {
+        self.files.clone()
     }
 
     /// Returns the syncs since the start, counted by duration.

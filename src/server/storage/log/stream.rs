@@ -24,7 +24,7 @@ use super::segment::{
     segment_path,
 };
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
-use super::{LogEntry, LogError, LogOptions, LogPosition};
+use super::{LogEntry, LogError, LogOptions, LogPosition, OpenLogFiles};
 use crate::storage::disk::Disk;
 
 /// A change to one shard's log.
@@ -361,6 +361,15 @@ impl Log {
     /// Returns why the log has failed, or `None`.
     pub fn failed(&self) -> Option<&str> {
         self.failed.as_deref()
+    }
+
+    pub(super) fn open_files(&self) -> OpenLogFiles {
+        OpenLogFiles {
+            disk: Arc::clone(&self.spares.disk),
+            dir: self.spares.dir.clone(),
+            segments: Arc::clone(&self.files),
+            side_file: Arc::clone(&self.synced_file.file),
+        }
     }
 
     pub(super) fn bytes(&self) -> u64 {

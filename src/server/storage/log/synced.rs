@@ -33,7 +33,7 @@ pub(super) struct SyncedMark {
 /// The open side file.
 #[derive(Debug)]
 pub(super) struct SyncedFile {
-    file: Arc<dyn DiskFile>,
+    pub(super) file: Arc<dyn DiskFile>,
     uuid: [u8; 16],
     next_slot: u64,
 }

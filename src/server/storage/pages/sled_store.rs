@@ -34,6 +34,7 @@ use super::{
     AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
     StepSum, StoredPage, check_changes, count_change,
 };
+use crate::storage::data_dir::create_private_dir;
 use crate::storage::disk::{Disk, RealDisk, if_exists};
 
 /// sled's segment size, in bytes. It is part of the file format and must never change.
@@ -72,7 +73,7 @@ impl SledPages {
     /// [`PageError::Io`].
     pub fn new(dir: impl Into<PathBuf>) -> Result<SledPages, PageError> {
         let dir = std::path::absolute(dir.into())?;
-        fs::create_dir_all(&dir)?;
+        create_private_dir(&dir)?;
         sync_parent(&dir)?;
         Ok(SledPages { scratch: dir.clone(), dir })
     }

@@ -90,6 +90,7 @@ struct SimDiskState {
     files: BTreeMap<u64, FileState>,
     next_file: u64,
     capacity_bytes: Option<u64>,
+    inodes_max: Option<u64>,
     sync_delay: Duration,
     hung: bool,
     write_faults: BTreeMap<u64, DiskFault>,
@@ -261,6 +262,11 @@ impl SimDisk {
         self.shared.state.lock().capacity_bytes = bytes;
     }
 
+    /// Limits the number of files and directories. A further file fails with ENOSPC.
+    pub fn set_inodes(&self, most: Option<u64>) {
+        self.shared.state.lock().inodes_max = most;
+    }
+
     /// Sets how long each sync takes, in virtual time.
     pub fn set_sync_delay(&self, delay: Duration) {
         self.shared.state.lock().sync_delay = delay;
@@ -406,6 +412,10 @@ impl SimDiskState {
             return Err(io::Error::other("the power is off"));
         }
         Ok(())
+    }
+
+    fn free_inodes(&self) -> Option<u64> {
+        Some(self.inodes_max?.saturating_sub(self.names.len() as u64))
     }
 
     fn check_capacity(&self, grow: u64) -> io::Result<()> {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
+use crate::storage::FileId;
+
 impl Disk for SimDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.alive()?;
@@ -20,6 +22,7 @@ impl Disk for SimDisk {
                 state.files.get_mut(&id).expect("a named file exists").set_len(0);
                 id
             }
+            None if state.free_inodes() == Some(0) => return Err(io::ErrorKind::StorageFull.into()),
             None => {
                 let id = state.next_file;
                 state.next_file += 1;
@@ -120,6 +123,10 @@ impl Disk for SimDisk {
         Ok(state.capacity_bytes.unwrap_or(u64::MAX))
     }
 
+    fn free_inodes(&self, _dir: &Path) -> io::Result<Option<u64>> {
+        Ok(self.alive()?.free_inodes())
+    }
+
     fn sync_delay(&self) -> Duration {
         self.shared.state.lock().sync_delay
     }
@@ -155,6 +162,10 @@ impl SimFile {
 }
 
 impl DiskFile for SimFile {
+    fn id(&self) -> io::Result<FileId> {
+        Ok(FileId { device: 0, inode: self.id })
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let state = self.disk.shared.state.lock();
         self.check_epoch(&state)?;

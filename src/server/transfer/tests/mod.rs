@@ -276,7 +276,7 @@ async fn open_shards() -> (Vec<ShardHandle>, NodeLog) {
         shards.push(open_shard(
             group,
             limits,
-            Arc::new(|| Some(UnixMs(1_000))),
+            Arc::new(|| Some(crate::shard::AgreedTime::fixed(UnixMs(1_000)))),
             Default::default(),
         ));
     }

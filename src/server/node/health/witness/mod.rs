@@ -3,12 +3,18 @@
 //! Such a node has lost entries or votes that it acknowledged. With one lagging node it could elect
 //! a leader that sells the same units again. So members show each other what they have seen
 //! acknowledged: before a starting node opens its peer port, as soon as a follower denies an entry,
-//! and twice a second. Nobody waits for an absent witness, and nothing is synced for this.
+//! and twice a second. Nobody waits for an absent witness, and no sale waits for a sync.
 //!
 //! The accused verifies the evidence and bars only itself. `raft/acknowledged.rs` has the rules,
-//! and shows why they never condemn a healthy node.
+//! and shows why true evidence never condemns a healthy node.
+//!
+//! A *twin* gives false evidence: a copy of a member that has lived on elsewhere. So a node believes
+//! only the answers to its own calls, which go to the members' recorded addresses. A call from a
+//! member only makes it ask. `stored.rs` has the further rules for evidence from before a restart.
 
-use std::collections::BTreeMap;
+mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,19 +26,22 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use self::stored::StoredEvidence;
+pub(crate) use self::stored::{STORED_EVIDENCE_FRAME, keep_evidence};
 use super::clocks::QUERY_INTERVAL;
 use crate::node::controller::NodeController;
+use crate::node::files::evidence::EvidenceFiles;
 use crate::node::running::RunningNode;
 use crate::peer::{Lane, Link, LocalIdentity, Network, PeerId, ReplyTo};
 use crate::raft::{Acknowledged, Group, LostWrite};
 use crate::routing::{MemberSpec, address_of};
-use crate::runtime;
+use crate::runtime::{self, Instant};
 use crate::service::respond;
 
 /// The frame kind of a [`Testimony`], which is answered by another.
 pub(crate) const WITNESS_FRAME: u16 = 39;
 
-/// The longest wait for the members at a start, which waits as long for their rosters.
+/// The longest wait for the members at a start, which has waited as long for their rosters.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest wait for a member later on. It outlasts the round trips of a distant site.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,12 +94,23 @@ pub(crate) struct Witness {
     groups: Vec<Group>,
     /// Connections of its own: with many shards, a testimony is larger than a packet.
     links: Mutex<BTreeMap<NodeId, Link>>,
+    /// The members that have answered this node's last call, and those that it is calling back.
+    attended: Mutex<BTreeSet<NodeId>>,
+    stored: StoredEvidence,
     loss: watch::Sender<Option<Loss>>,
 }
 
 impl Witness {
-    pub(crate) fn new(network: Network, groups: Vec<Group>) -> Witness {
-        Witness { network, groups, links: Mutex::default(), loss: watch::Sender::new(None) }
+    /// Reads the stored evidence, and gives each group its commit index.
+    pub(crate) fn new(network: Network, groups: Vec<Group>, files: EvidenceFiles) -> Witness {
+        Witness {
+            network,
+            stored: StoredEvidence::recall(files, &groups),
+            groups,
+            links: Mutex::default(),
+            attended: Mutex::default(),
+            loss: watch::Sender::new(None),
+        }
     }
 
     /// Returns the evidence against this node, once there is any.
@@ -101,29 +121,56 @@ impl Witness {
     /// Exchanges testimonies with these members, and gives up on each after `timeout`.
     pub(crate) async fn exchange(self: Arc<Self>, members: Vec<MemberSpec>, timeout: Duration) {
         self.links.lock().retain(|node, _| members.iter().any(|member| member.node == *node));
-        let exchanges = members.iter().map(|member| self.exchange_with(member, timeout));
-        join_all(exchanges).await;
+        join_all(members.iter().map(|member| self.exchange_with(self.link(member), timeout))).await;
     }
 
-    async fn exchange_with(&self, member: &MemberSpec, timeout: Duration) {
-        let link = self.link(member);
+    async fn exchange_with(&self, link: Link, timeout: Duration) {
+        let deadline = runtime::now() + timeout;
         let member = link.to().id();
-        let Ok(body) = codec::encode(&self.testify(member)) else { return };
-        let answer = link.send(WITNESS_FRAME, body.into(), runtime::now() + timeout).await;
-        if let Some(testimony) = answer.ok().and_then(|body| codec::decode(&body).ok()) {
-            self.hear(member.node, testimony).await;
-        }
+        let fresh = async {
+            let testimony = self.testify(member);
+            let has_answered = self.ask(&link, WITNESS_FRAME, &testimony, deadline).await;
+            if has_answered {
+                self.attended.lock().insert(member.node);
+            } else {
+                self.attended.lock().remove(&member.node);
+            }
+        };
+        tokio::join!(fresh, self.ask_for_stored_evidence(&link, deadline));
     }
 
-    /// Serves a member's call.
+    /// Calls a member, and hears the testimony with which it answers. Returns whether it did.
+    async fn ask(
+        &self,
+        link: &Link,
+        kind: u16,
+        request: &impl Serialize,
+        deadline: Instant,
+    ) -> bool {
+        let Ok(body) = codec::encode(request) else { return false };
+        let answer = link.send(kind, body.into(), deadline).await;
+        let Some(testimony) = answer.ok().and_then(|body| codec::decode(&body).ok()) else {
+            return false;
+        };
+        self.hear(link.to().node, testimony).await;
+        true
+    }
+
+    /// Serves a member's call. Calls it back if it has just returned, or if it accuses this node.
     pub(crate) fn answer(self: &Arc<Self>, caller: PeerId, body: &Bytes, reply: ReplyTo) {
-        let testimony = match codec::decode(body) {
+        let testimony: Testimony = match codec::decode(body) {
             Ok(testimony) => testimony,
             Err(error) => return reply.refuse(error.to_string()),
         };
         respond(reply, &self.testify(caller));
+        let Some(link) = self.links.lock().get(&caller.node).cloned() else { return };
+        let has_returned = self.attended.lock().insert(caller.node);
         let witness = Arc::clone(self);
-        runtime::spawn(async move { witness.hear(caller.node, testimony).await });
+        runtime::spawn(async move {
+            if has_returned || witness.loss_shown_by(caller.node, &testimony).await.is_some() {
+                witness.exchange_with(link, EXCHANGE_TIMEOUT).await;
+            }
+        });
     }
 
     fn link(&self, member: &MemberSpec) -> Link {
@@ -142,22 +189,31 @@ impl Witness {
         }
     }
 
-    /// Remembers the sender's state, and verifies its evidence.
+    fn group(&self, shard: ShardId) -> Option<&Group> {
+        self.groups.get(usize::from(shard.0))
+    }
+
+    /// Remembers the state of a member that has answered, and verifies its evidence.
     async fn hear(&self, sender: NodeId, testimony: Testimony) {
         if !testimony.is_about(self.network.local()) {
             return;
         }
-        let group = |shard: ShardId| self.groups.get(usize::from(shard.0));
-        for (shard, synced) in testimony.of_sender {
-            group(shard).inspect(|group| group.acknowledgements.note(sender, synced));
+        for (shard, claim) in &testimony.of_sender {
+            self.group(*shard).inspect(|group| group.witness_claim(sender, *claim));
         }
-        let verifications = testimony.of_receiver.into_iter().map(async |(shard, shown)| {
-            // A core waits while its disk hangs. The next testimony is verified again.
-            let lost = runtime::timeout(EXCHANGE_TIMEOUT, group(shard)?.lost_write(shown)).await;
-            let loss = Loss { witness: sender, shard, write: lost.ok()?? };
-            self.loss.send_replace(Some(loss))
-        });
-        join_all(verifications).await;
+        if let Some(loss) = self.loss_shown_by(sender, &testimony).await {
+            self.loss.send_replace(Some(loss));
+        }
+    }
+
+    async fn loss_shown_by(&self, witness: NodeId, testimony: &Testimony) -> Option<Loss> {
+        let verifications =
+            testimony.of_receiver.iter().copied().map(|(shard, shown)| async move {
+                // A core waits while its disk hangs. The next testimony is verified again.
+                let lost = runtime::timeout(EXCHANGE_TIMEOUT, self.group(shard)?.lost_write(shown));
+                Some(Loss { witness, shard, write: lost.await.ok()?? })
+            });
+        join_all(Vec::from_iter(verifications)).await.into_iter().flatten().next()
     }
 
     /// Waits until a follower of any shard has denied an entry that it acknowledged.

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::storage::{Disk, RealDisk};
+use super::{Disk, RealDisk, create_dir_durably};
 
 /// The owner and the permissions of the files that are written into a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ownership {
+pub struct Ownership {
     /// `None` keeps the writer's, because only root can give a file away.
     user: Option<u32>,
     group: Option<u32>,
@@ -20,7 +20,8 @@ pub(crate) struct Ownership {
 }
 
 impl Ownership {
-    pub(crate) fn of(dir: &Path) -> io::Result<Ownership> {
+    /// Returns the ownership of new files in `dir`.
+    pub fn of(dir: &Path) -> io::Result<Ownership> {
         let dir = fs::metadata(dir)?;
         let writer = rustix::process::geteuid().as_raw();
         Ok(Ownership::choose(writer, (dir.uid(), dir.gid()), dir.mode()))
@@ -38,8 +39,21 @@ impl Ownership {
         }
     }
 
+    /// A job that makes its own directory in a shared one needs no group to reach it.
+    fn for_new_dir(self) -> Ownership {
+        if self.user.is_some() { self } else { Ownership { user: None, group: None, mode: 0o700 } }
+    }
+
+    /// Creates a file that does not exist yet, for reading and writing.
+    pub fn create(self, path: &Path) -> io::Result<File> {
+        let file =
+            File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        self.apply(&file, path)?;
+        Ok(file)
+    }
+
     /// Replaces a file atomically and durably. Nobody else can read it at any moment.
-    pub(crate) fn write_private(
+    pub fn write_private(
         self,
         file: &Path,
         content: impl Fn(&mut dyn Write) -> io::Result<()>,
@@ -47,11 +61,9 @@ impl Ownership {
         let temporary = file.with_added_extension("tmp");
         let _ = fs::remove_file(&temporary);
         let write = || {
-            let new = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-            let mut new = BufWriter::new(new);
+            let mut new = BufWriter::new(self.create(&temporary)?);
             content(&mut new)?;
-            new.flush()?;
-            self.hand_over(&temporary)?;
+            new.into_inner()?.sync_all()?;
             fs::rename(&temporary, file)?;
             RealDisk.sync_dir(file.parent().unwrap_or(file))
         };
@@ -68,10 +80,15 @@ impl Ownership {
     pub(crate) fn hand_over(self, path: &Path) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
-        let found = file.metadata()?;
-        if found.is_dir() {
+        if file.metadata()?.is_dir() {
             fs::read_dir(path)?.try_for_each(|entry| self.hand_over(&entry?.path()))?;
         }
+        self.apply(&file, path)?;
+        file.sync_all()
+    }
+
+    fn apply(self, file: &File, path: &Path) -> io::Result<()> {
+        let found = file.metadata()?;
         // A directory keeps the bit by which its files inherit its group.
         let mode =
             if found.is_dir() { self.mode | found.mode() & 0o2000 } else { self.mode & 0o666 };
@@ -86,14 +103,28 @@ impl Ownership {
         let user = self.user.filter(|user| *user != found.uid());
         let group = self.group.filter(|group| *group != found.gid());
         if user.or(group).is_some() {
-            fchown(&file, user, group).map_err(|error| {
+            fchown(file, user, group).map_err(|error| {
                 let advice = "Run the command as that user";
                 let what = format!("{} cannot be given to its directory's owner", path.display());
                 io::Error::new(error.kind(), format!("{what} ({error}). {advice}"))
             })?;
         }
-        file.sync_all()
+        Ok(())
     }
+}
+
+/// Creates a missing directory durably, for the owner of the nearest one above it that exists.
+pub fn create_owned_dir(dir: &Path) -> io::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let existing = dir.ancestors().find(|above| above.exists()).ok_or(io::ErrorKind::NotFound)?;
+    create_dir_durably(&RealDisk, &dir)?;
+    if existing == dir {
+        return Ok(());
+    }
+    let ownership = Ownership::of(existing)?.for_new_dir();
+    ownership.hand_over(&dir)?;
+    let mut new_parents = dir.ancestors().skip(1).take_while(|above| *above != existing);
+    new_parents.try_for_each(|parent| ownership.hand_over_parent(parent))
 }
 
 #[cfg(test)]
