@@ -30,7 +30,8 @@ pub(super) enum AccessVerb {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Give callers without a token full rights again.
+    /// Give callers without a token full rights again. Refused while a node listens beyond the
+    /// loopback without --insecure.
     #[command(after_help = "Example:
   holdfast access open --token-file admin.token")]
     Open,

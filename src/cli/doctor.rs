@@ -60,7 +60,9 @@ impl Doctor {
             DataDirError::InUse { .. } => CliError::Unavailable(format!(
                 "{error}. Query that node with `holdfast status`, or stop it first"
             )),
-            DataDirError::Io { .. } => CliError::Usage(error.to_string()),
+            DataDirError::Io { .. } | DataDirError::OfAnotherUser { .. } => {
+                CliError::Usage(error.to_string())
+            }
         })?;
         for finding in &mut found.findings {
             finding.act = global.credentials.secure_advice(&finding.act);

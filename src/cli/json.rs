@@ -54,11 +54,19 @@ pub(super) fn read_bounded(file: &Path, bytes_max: usize) -> Result<Vec<u8>, Cli
 
 /// Reads a user's UTF-8 file, or stdin for `-`. An error names the file.
 pub(super) fn read_input(file: &Path) -> Result<String, CliError> {
+    text_of_input(file, &read_input_bytes(file)?)
+}
+
+pub(super) fn read_input_bytes(file: &Path) -> Result<Vec<u8>, CliError> {
     let bytes = read_bounded(file, INPUT_MIB_MAX << 20)?;
     if bytes.len() > INPUT_MIB_MAX << 20 {
         return Err(CliError::file(file, format!("larger than {INPUT_MIB_MAX} MiB: split it")));
     }
-    match str::from_utf8(&bytes) {
+    Ok(bytes)
+}
+
+pub(super) fn text_of_input(file: &Path, bytes: &[u8]) -> Result<String, CliError> {
+    match str::from_utf8(bytes) {
         // Windows editors begin a UTF-8 file with a byte order mark.
         Ok(text) if !text.contains('\0') => Ok(text.trim_start_matches('\u{feff}').to_owned()),
         Ok(_) | Err(_) => Err(CliError::file(file, "not UTF-8: save it in that encoding")),

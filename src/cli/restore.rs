@@ -27,6 +27,7 @@ use super::{CliError, GlobalArgs};
 
 /// Marks are a second apart, so even a whole log may end this long before `--until`.
 const USUAL_MISSING_MS: u64 = 2_000;
+const ARE_NODES_GONE: &str = "Are all nodes of the old cluster gone for good?";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -72,7 +73,7 @@ pub(super) struct RestoreArgs {
     /// Go on although a cluster that looks restored from this one runs at --url or an old address.
     #[arg(long, requires = "to")]
     again: bool,
-    /// Skip the prompt about the old nodes. There is none without a terminal or with --json.
+    /// State that the old nodes are gone, instead of being asked. A script needs this.
     #[arg(long, short, requires = "to")]
     yes: bool,
 }
@@ -82,6 +83,12 @@ impl RestoreArgs {
         let console = global.console();
         let refused = |error| if self.closed { error } else { self.sales.unrecorded(error) };
         self.to.as_deref().map_or(Ok(()), require_empty).map_err(|it| refused(it.into()))?;
+        if self.to.is_some() && !self.closed {
+            self.sales.require_choice()?;
+            if !self.yes {
+                prompt::require_terminal(console, ARE_NODES_GONE)?;
+            }
+        }
         let sales = self.sales.read(&global)?;
         let state = self.read(&self.source.store(console)?)?;
         let (mut report, text) = describe(&state, self.until);
@@ -130,7 +137,7 @@ impl RestoreArgs {
             return Err(refused(CliError::Usage(format!("nothing was written. {objection}"))));
         }
         if !self.closed && !self.yes {
-            prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
+            prompt::confirm(console, ARE_NODES_GONE)?;
         }
         let doubts = recovery.left().doubts.len();
         let unfit = recovery.sales().unfit.len();

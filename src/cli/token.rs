@@ -22,7 +22,7 @@ const TOKENS: &str = "/admin/v1/tokens";
 pub(super) enum TokenVerb {
     /// Create a token and print it. It cannot be shown again.
     #[command(after_help = "Examples:
-  (umask 077; holdfast token create --tenant shop --scope sell --name till --days 365 > till.token)
+  holdfast token create --tenant shop --scope sell --name till --days 365 > till.token
   holdfast token create --all-tenants --scope read --name prometheus")]
     Create(NewToken),
     /// List the tokens, without their secrets.
@@ -136,6 +136,7 @@ impl NewToken {
         }
         let client = global.client()?;
         let console = global.console();
+        stdout::keep_private("the token")?;
         let body = json!({
             "name": self.name,
             "scopes": self.scope,
@@ -152,7 +153,6 @@ impl NewToken {
         let response = sent?.body;
         let created: TokenView = decode(&response)?;
         console.report(&response, || created.token.clone());
-        stdout::warn_if_public(console, "a token");
         if let Some(error) = lost_output() {
             let id = created.id;
             return Err(CliError::Attention(format!(

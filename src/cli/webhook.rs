@@ -18,8 +18,8 @@ const WEBHOOKS: &str = "/v1/webhooks";
 pub(super) enum WebhookVerb {
     /// Create or change a webhook, and print its secret.
     #[command(after_help = "Examples:
-  (umask 077; holdfast webhook set orders https://shop.example.com/in --type hold > secret)
-  (umask 077; holdfast webhook set orders --rotate > secret)
+  holdfast webhook set orders https://shop.example.com/in --type hold > secret
+  holdfast webhook set orders --rotate > secret
   holdfast webhook set orders --after oldest")]
     Set(WebhookArgs),
     /// List the webhooks with their lag and last status.
@@ -28,12 +28,11 @@ pub(super) enum WebhookVerb {
     List,
     /// Remove a webhook, with its secret and position.
     #[command(after_help = "Example:
-  holdfast webhook remove orders")]
+  holdfast webhook remove orders --yes")]
     Remove {
         /// The webhook's name.
         name: String,
-        /// Do not ask before undelivered events are dropped. There is no prompt without a terminal
-        /// or with --json.
+        /// Do not ask. A script needs this.
         #[arg(long, short)]
         yes: bool,
     },
@@ -79,18 +78,15 @@ struct WebhookView {
 }
 
 impl WebhookVerb {
-    /// Prompts for confirmation on a terminal before a webhook that is behind is removed.
+    /// Asks before a webhook is removed.
     pub(super) async fn confirm(&self, global: &GlobalArgs) -> Result<(), CliError> {
         if let WebhookVerb::Remove { name, yes: false } = self
-            && prompt::can_prompt(global.console())
             && let Some(hook) = find(&global.client()?, &path_of(name)).await?
-            && let hook = decode::<WebhookView>(&hook)?
-            && (hook.lag_ms > 0 || hook.state == "stopped")
         {
+            let WebhookView { cursor, .. } = decode(&hook)?;
             let question = format!(
-                "{name:?} has not delivered the events after cursor {}.\n\
-                 Removing it drops that position and its secret.\nRemove {name:?}?",
-                hook.cursor
+                "Removing {name:?} drops its secret, and the events after cursor {cursor} are \
+                 never delivered.\nRemove {name:?}?"
             );
             return prompt::confirm(global.console(), &question);
         }
@@ -115,6 +111,7 @@ impl WebhookArgs {
     async fn set(self, global: &GlobalArgs) -> Result<(), CliError> {
         let client = global.client()?;
         let console = global.console();
+        stdout::keep_private("the webhook's secret")?;
         let path = path_of(&self.name);
         let old = match self.receiver {
             Some(url) => WebhookView { url, ..WebhookView::default() },
@@ -134,7 +131,6 @@ impl WebhookArgs {
         })?;
         let hook: WebhookView = decode(&saved)?;
         console.report(&saved, || hook.secret.clone());
-        stdout::warn_if_public(console, "the webhook's secret");
         console.message(&format!("webhook {} sends to {}", hook.name, hook.url));
         if let Some(item) = &self.item {
             note_unknown_item(&client, console, item).await;

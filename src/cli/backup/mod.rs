@@ -29,16 +29,16 @@ use super::{CliError, GlobalArgs, parse};
     after_help = "Examples:
   holdfast backup --to /backup --keep 7d
   holdfast backup --to s3://bucket/shop --follow --encrypt-to age1...
-  (umask 077; holdfast backup --to - | gzip > holdfast.base.gz)
+  holdfast backup --to - > holdfast.base
   holdfast backup verify /backup --max-age 26h
 
 Sales go on meanwhile. The first node of --url that can serve sends the whole cluster, so name a
 follower first. If tokens are required, pass one for all tenants with the scope `backup`.
-The files contain every buyer and the cluster's signing key: encrypt them, or keep them private.
+The files contain every buyer and the cluster's signing key, so only their owner can read them.
 
-A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; AWS_REGION; and
-AWS_ENDPOINT_URL for a service other than AWS. With a bucket or --encrypt-to, each file first waits
-in TMPDIR, by default /var/tmp.
+A bucket needs --encrypt-to or --unencrypted; AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
+AWS_PROFILE; AWS_REGION; and AWS_ENDPOINT_URL for a service other than AWS. With a bucket or
+--encrypt-to, each file first waits in TMPDIR, by default /var/tmp.
 
 Exits 4 if the file is written, but the node could not reach the leader of every shard, or no
 node had a copy of a volume of history."
@@ -52,6 +52,9 @@ pub(super) struct BackupArgs {
     /// Encrypt the files to this public key from `age-keygen`. Up to 8, separated by commas.
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     encrypt_to: Vec<String>,
+    /// Write to a bucket without a key, although its readers get every buyer and the signing key.
+    #[arg(long, conflicts_with = "encrypt_to")]
+    unencrypted: bool,
     /// Keep copying the log until interrupted, through failures of nodes. Continues the directory's
     /// newest file, or begins with a base.
     #[arg(long, short)]
@@ -97,6 +100,12 @@ impl BackupArgs {
         let keys = place::public_keys(&self.encrypt_to)?;
         let job = if self.follow { BackupJob::Follow(self.every) } else { BackupJob::Base };
         match self.to.expect("the command line has a verb or --to") {
+            BackupPlace::Bucket(_) if !keys.encrypts() && !self.unencrypted => {
+                let cause = "a backup has every buyer and the cluster's signing key, and a bucket \
+                             may have other readers. Pass --encrypt-to with a key from \
+                             `age-keygen`, or --unencrypted";
+                return Err(CliError::Usage(cause.to_owned()));
+            }
             BackupPlace::Bucket(url) => {
                 let run = BackupRun::new(global, job, self.keep)?;
                 return Box::pin(run.write_bucket(&url, keys)).await;

@@ -143,7 +143,13 @@ impl<'a> Testbed<'a> {
     }
 
     pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, CliError> {
-        let parse = |url: &String| resolve(url).map_err(|e| CliError::Usage(format!("{url}: {e}")));
+        let parse = |url: &String| {
+            if !url.trim_end_matches('/').ends_with(authority_of(url)) {
+                let cause = "this load calls the nodes directly, so its URLs cannot have a path";
+                return Err(CliError::Usage(format!("{url}: {cause}")));
+            }
+            resolve(url).map_err(|e| CliError::Usage(format!("{url}: {e}")))
+        };
         self.urls.iter().map(parse).collect()
     }
 

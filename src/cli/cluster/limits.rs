@@ -46,7 +46,7 @@ pub(crate) struct LimitsArgs {
     /// Show the new limits and their effects on old sales, without changing anything.
     #[arg(long, requires = "change")]
     dry_run: bool,
-    /// Do not ask first. A script needs this only to forget sales that were kept so far.
+    /// Do not ask first. A script needs this for a change that forgets anything.
     #[arg(long)]
     yes: bool,
 }
@@ -146,12 +146,8 @@ impl LimitsView {
     fn confirm(&self, before: &LimitsView, console: Console) -> Result<(), CliError> {
         let effects = String::from_iter(self.effects("would be").into_iter().map(|it| it + "\n"));
         let is_shorter = self.history_ms < before.history_ms;
-        let has_lasting_sales =
-            before.keeps_every_sale || self.history_ms.max(before.history_ms) > 0;
-        if self.filed_to_forget.unwrap_or(0) > 0 {
-            prompt::require_yes(console, &format!("{effects}{SHORTER_HISTORY}"))
-        } else if self.sales_to_forget > Some(0) && has_lasting_sales {
-            prompt::require_yes(console, &format!("{effects}{FORGOTTEN}"))
+        if self.filed_to_forget > Some(0) {
+            prompt::confirm(console, &format!("{effects}{SHORTER_HISTORY}. Go on?"))
         } else if let Some(sales @ 1..) = self.sales_to_forget {
             let sales = grouped(sales as f64);
             prompt::confirm(console, &format!("{effects}{FORGOTTEN}. Forget {sales}?"))

@@ -46,7 +46,7 @@ enum HistoryVerb {
 
 Every node must answer. If a backup has the volumes, run `holdfast history restore` instead.")]
     GiveUp {
-        /// Do not ask first.
+        /// Do not ask. A script needs this.
         #[arg(long)]
         yes: bool,
     },
@@ -134,7 +134,7 @@ async fn give_up(global: &GlobalArgs, is_confirmed: bool) -> Result<(), CliError
              their keys can buy again. Filed adjustments go too: `item receive` no longer \
              recognises those delivery notes, so it asks for the --date of new ones"
         );
-        prompt::require_yes(console, &loss)?;
+        prompt::confirm(console, &format!("{loss}. Go on?"))?;
     }
     let bar = progress::bar(lost.len() as u64, "volumes");
     for (shard, volume) in &lost {

@@ -8,7 +8,8 @@ use holdfast_client::{CallError, Client, ItemInfo, Problem};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::barcodes::note_barcode;
+use super::barcodes::refuse_barcode;
+use super::findings::AcceptedFindings;
 use super::includes::unchanged_parts;
 use super::outline::{decode_item, find_item, has_regions, is_on_one_shard, is_spread, parts_of};
 use super::protection::{advise_floor, warn_if_restored};
@@ -68,6 +69,8 @@ pub(crate) struct AdjustArgs {
     reason: String,
     #[command(flatten)]
     key: KeyArg,
+    #[command(flatten)]
+    accepted: AcceptedFindings,
 }
 
 #[derive(Debug, Args)]
@@ -93,11 +96,14 @@ pub(crate) struct ShelfCountArgs {
     reason: String,
     #[command(flatten)]
     key: KeyArg,
+    #[command(flatten)]
+    accepted: AcceptedFindings,
 }
 
 impl ShelfCountArgs {
     pub(super) fn into_adjustment(self) -> AdjustArgs {
-        let ShelfCountArgs { item, on_hand, shipped, if_match, allowance, reason, key } = self;
+        let ShelfCountArgs { item, on_hand, shipped, if_match, allowance, reason, key, accepted } =
+            self;
         AdjustArgs {
             item,
             delta: None,
@@ -111,6 +117,7 @@ impl ShelfCountArgs {
             if_match,
             reason,
             key,
+            accepted,
         }
     }
 }
@@ -124,10 +131,10 @@ impl AdjustArgs {
         if self.protect && self.delta <= Some(0) {
             return Err(CliError::Usage("--protect needs a positive --delta".to_owned()));
         }
-        note_barcode("--delta", self.delta, console);
-        note_barcode("--set-total", self.set_total.map(u64::cast_signed), console);
-        note_barcode("--on-hand", self.on_hand, console);
-        note_barcode("--allowance", self.allowance, console);
+        refuse_barcode("--delta", self.delta, &self.accepted)?;
+        refuse_barcode("--set-total", self.set_total.map(u64::cast_signed), &self.accepted)?;
+        refuse_barcode("--on-hand", self.on_hand, &self.accepted)?;
+        refuse_barcode("--allowance", self.allowance, &self.accepted)?;
         let AdjustArgs { on_hand, shipped, allowance, only_free, protect, .. } = self;
         let AdjustArgs { item, delta, region, set_total, if_match, reason, key, .. } = self;
         let body = without_nulls(json!({

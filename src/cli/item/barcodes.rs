@@ -1,7 +1,7 @@
 //! Recognises a barcode that was scanned or pasted where a number of units belongs.
 
-use super::sheet::print_note;
-use crate::output::Console;
+use super::findings::{AcceptedFindings, FindingKind};
+use crate::CliError;
 
 /// The smallest barcode: an EAN-8 or UPC-E that has lost its leading zero.
 const BARCODE_MIN: u64 = 1_000_000;
@@ -14,13 +14,13 @@ pub(super) fn is_like_barcode(units: i64) -> bool {
     units >= BARCODE_MIN && units.to_string().trim_end_matches('0').len() > ROUND_DIGITS_MAX
 }
 
-/// Prints a note if the value of a flag looks like a barcode.
-pub(super) fn note_barcode(flag: &str, units: Option<i64>, console: Console) {
-    if let Some(units) = units.filter(|units| is_like_barcode(*units)) {
-        let note = format!(
-            "{flag} {units} looks like a barcode, but is read as a number of units. If it is \
-             wrong, correct it at once with `holdfast item adjust`"
-        );
-        print_note(&note, console);
-    }
+/// Refuses the value of a flag if it looks like a barcode, unless that is accepted.
+pub(super) fn refuse_barcode(
+    flag: &str,
+    units: Option<i64>,
+    accepted: &AcceptedFindings,
+) -> Result<(), CliError> {
+    let Some(units) = units.filter(|units| is_like_barcode(*units)) else { return Ok(()) };
+    let text = format!("{flag} {units} looks like a barcode, and not like a number of units");
+    accepted.objection(&FindingKind::Barcodes.note(text)).map(CliError::Usage).map_or(Ok(()), Err)
 }

@@ -28,7 +28,7 @@ pub(crate) struct CollapseArgs {
     /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Skip the confirmation prompt. There is none without a terminal or with --json.
+    /// Do not ask. A script needs this.
     #[arg(long, short)]
     yes: bool,
 }

@@ -11,8 +11,9 @@ use holdfast_client::{CallError, Client, ItemDefinition, ItemInfo};
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::barcodes::note_barcode;
+use super::barcodes::refuse_barcode;
 use super::collapse::spread_note;
+use super::findings::AcceptedFindings;
 use super::includes::spelled;
 use super::outline::{ForcedPause, decode_item, is_on_one_shard, is_spread};
 use super::rules::RuleArgs;
@@ -59,12 +60,14 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "NAME=QUOTA[:FLOOR[:BUCKETS]]", value_parser = layout::region)]
     region: Vec<(String, Value)>,
     #[command(flatten)]
+    accepted: AcceptedFindings,
+    #[command(flatten)]
     rules: RuleArgs,
 }
 
 impl CreateArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, CliError> {
-        note_barcode("--total", Some(self.total.cast_signed()), console);
+        refuse_barcode("--total", Some(self.total.cast_signed()), &self.accepted)?;
         let regions = layout::by_name(self.region)?;
         let mut body = Map::new();
         body.insert("total".to_owned(), json!(self.total));

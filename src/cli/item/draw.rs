@@ -72,10 +72,10 @@ impl DrawArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let path = item_path(&self.item, "/draw");
         if self.key {
+            stdout::keep_private("the draw's key")?;
             let draw = send(client, Method::POST, &format!("{path}/key"), None).await?;
             let key: String = decode(&draw["key"])?;
             console.report(&draw, || key);
-            stdout::warn_if_public(console, "the draw's key");
             return Ok(());
         }
         let draw = if let Some(value) = self.value {

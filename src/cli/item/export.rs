@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::api::{ItemState, LIST_LIMIT_MAX};
-use holdfast_client::{CallError, Client, StockRow};
+use holdfast_client::{CallError, Client, ItemInfo, StockRow};
 use holdfast_server::whole_file::write_whole;
 use serde_json::{Map, Value};
 
 use super::outline::{decode_item, decode_stock, sells_on_several_shards};
 use super::sheet::cells::Delimiter;
-use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
+use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, OMITTED_COLUMN, STOCK_COLUMNS, with_buckets};
 use super::sheet::guard::UserCell;
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
@@ -63,8 +63,8 @@ impl ExportArgs {
     }
 }
 
-/// Returns the columns and the rows. [`DETAIL_COLUMNS`] and each of the [`OPTIONAL_RULES`] are
-/// left out if no item has a value in them.
+/// Returns the columns and the rows. [`DETAIL_COLUMNS`], each of the [`OPTIONAL_RULES`] and
+/// [`OMITTED_COLUMN`] are left out if no item has a value in them.
 fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>) {
     let rules = COLUMNS[1..].iter().map(|column| column.name);
     let mut header: Vec<_> =
@@ -72,8 +72,10 @@ fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>
     let first = header.len() - OPTIONAL_RULES;
     header.extend(DETAIL_COLUMNS);
     // These rules move to the end, so that they shift no column that a script reads by position.
-    header[first..].rotate_left(OPTIONAL_RULES);
-    rows.iter_mut().for_each(|row| row[first..].rotate_left(OPTIONAL_RULES));
+    let moved = first..header.len();
+    header[moved.clone()].rotate_left(OPTIONAL_RULES);
+    rows.iter_mut().for_each(|row| row[moved.clone()].rotate_left(OPTIONAL_RULES));
+    header.push(OMITTED_COLUMN);
     let details = first..first + DETAIL_COLUMNS.len();
     let rules = (details.end..header.len()).rev().map(|at| at..at + 1);
     for optional in rules.chain([details]) {
@@ -88,71 +90,56 @@ fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>
 async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let bar = progress::bar(0, "items");
     let mut items = Vec::new();
-    let mut has_regions = false;
-    let mut has_settings = false;
-    let mut bundles = 0;
-    let mut stopped = 0;
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
         let info = decode_item(item)?;
         let item = with_buckets(item.clone(), &info);
-        has_regions |= info.regions.len() != 1 || info.default_region != "default";
-        has_settings |= info.waiting.is_some() || info.draw.is_some();
-        bundles += usize::from(!info.includes.is_empty());
-        stopped += usize::from(info.state != ItemState::Open);
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
-        items.push((info.item, rules));
+        items.push((omitted_of(&info), info.item, rules));
         bar.inc_length(1);
         Ok(())
     })
     .await?;
     let mut rows = Vec::with_capacity(items.len());
-    let reads = stream::iter(items).map(|(item, rules)| read_row(client, item, rules));
+    let reads =
+        stream::iter(items).map(|(omitted, item, rules)| read_row(client, item, rules, omitted));
     let mut reads = reads.buffered(concurrency(client).await);
-    let mut halls = 0;
     while let Some(row) = reads.next().await {
-        if let Some((row, is_hall)) = row? {
-            rows.push(row);
-            halls += u64::from(is_hall);
-        }
+        rows.extend(row?);
         bar.inc(1);
     }
     bar.finish_and_clear();
-    if has_regions {
-        console.message("note: regions and their quotas are not exported");
-    }
-    if has_settings {
-        console.message("note: waiting lists and draws are not exported");
-    }
-    if stopped > 0 {
+    let incomplete = rows.iter().filter(|row| row.last().is_some_and(Value::is_string)).count();
+    if incomplete > 0 {
         console.message(&format!(
-            "note: the list does not show that an item is paused or closed (such items: \
-             {stopped}). An import elsewhere puts their units on sale"
-        ));
-    }
-    if bundles > 0 {
-        console.message(&format!(
-            "note: the parts of bundles are not exported (bundles: {bundles}). An import keeps \
-             those of an existing item. Elsewhere, first create such items with `holdfast item \
-             create --includes`, or they sell without their parts"
-        ));
-    }
-    if halls > 0 {
-        console.message(&format!(
-            "note: sections are not exported (items that have some: {halls}). Create such items \
-             with `holdfast item sections` before an import elsewhere, or they get counted units"
+            "note: the list cannot carry all of {}, as its column `{OMITTED_COLUMN}` shows. An \
+             import updates such items, but does not create them",
+            counted(incomplete, "item")
         ));
     }
     Ok(rows)
 }
 
-/// Joins an item's stock and rules, and returns whether its units have names. Returns `None` if the
-/// item was deleted after it was listed.
+/// Names the state and the settings of an item for which a stock list has no column.
+fn omitted_of(item: &ItemInfo) -> Vec<&'static str> {
+    let properties = [
+        ("closed", item.state == ItemState::Closed),
+        ("paused", !matches!(item.state, ItemState::Open | ItemState::Closed)),
+        ("parts", !item.includes.is_empty()),
+        ("regions", item.regions.len() != 1 || item.default_region != "default"),
+        ("waiting", item.waiting.is_some()),
+        ("draw", item.draw.is_some()),
+    ];
+    properties.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+}
+
+/// Joins an item's stock and rules. Returns `None` if the item was deleted after it was listed.
 async fn read_row(
     client: &Client,
     item: String,
     rules: Vec<Value>,
-) -> Result<Option<(Vec<Value>, bool)>, CallError> {
+    mut omitted: Vec<&str>,
+) -> Result<Option<Vec<Value>>, CallError> {
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
     let StockRow { total, on_hand, earmarked, named_units, .. } = decode_stock(&stock)?;
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
@@ -162,8 +149,11 @@ async fn read_row(
         "earmarked" if earmarked == 0 => Value::Null,
         _ => stock[name].clone(),
     });
-    let row = first.into_iter().chain(figures).chain(rules).chain(details).collect();
-    Ok(Some((row, named_units)))
+    omitted.extend(named_units.then_some("sections"));
+    let omitted = Value::from((!omitted.is_empty()).then(|| omitted.join(" ")));
+    Ok(Some(
+        first.into_iter().chain(figures).chain(rules).chain(details).chain([omitted]).collect(),
+    ))
 }
 
 /// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.

@@ -8,6 +8,7 @@ mod delivery;
 mod draw;
 mod ending;
 mod export;
+mod findings;
 mod floors;
 mod import;
 pub(super) mod includes;
@@ -117,6 +118,7 @@ pub(super) enum ItemVerb {
     /// whole file is checked first: if it has an error, nothing is changed.
     #[command(after_help = r#"Examples:
   holdfast item sections concert --file hall.json
+  holdfast item sections concert --file seats.csv --column section=Sector
   holdfast item sections concert --json > hall.json
 
 hall.json:
@@ -205,7 +207,7 @@ hall.json:
     Close {
         #[command(flatten)]
         named: ItemArg,
-        /// Skip the confirmation prompt. There is none without a terminal or with --json.
+        /// Do not ask. A script needs this.
         #[arg(long, short)]
         yes: bool,
     },
@@ -223,8 +225,7 @@ hall.json:
         /// Erase paid sales too that have not shipped, or that never ship.
         #[arg(long)]
         erase_sales: bool,
-        /// Do not ask if something depends on the item. There is no prompt without a terminal or
-        /// with --json.
+        /// Do not ask if something depends on the item. A script needs this then.
         #[arg(long, short)]
         yes: bool,
     },

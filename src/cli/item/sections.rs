@@ -15,10 +15,13 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
+use super::findings::{AcceptedFindings, FindingKind};
 use super::lookalikes::skeleton;
+use super::sheet::seats::SeatColumns;
+use super::sheet::{print_note, stop_for_findings};
 use crate::CliError;
 use crate::hall::{ChartRow, section_path};
-use crate::json::read_input;
+use crate::json::{read_input_bytes, text_of_input};
 use crate::output::advice::shell_quote;
 use crate::output::format::counted;
 use crate::output::{Console, escape_controls, progress, rows};
@@ -32,9 +35,14 @@ const ERRORS_MAX: usize = 100;
 pub(crate) struct SectionsArgs {
     /// The item's id.
     item: String,
-    /// A JSON file of at most 16 MiB with the sections to add or change, or `-` for stdin.
+    /// The sections to add or change, or `-` for stdin: at most 16 MiB of JSON, or of CSV with one
+    /// seat in each row.
     #[arg(long)]
     file: Option<PathBuf>,
+    #[command(flatten)]
+    columns: SeatColumns,
+    #[command(flatten)]
+    accepted: AcceptedFindings,
 }
 
 struct FileSection<'a> {
@@ -93,7 +101,12 @@ impl SectionsArgs {
     }
 
     async fn apply(&self, client: &Client, console: Console, file: &Path) -> Result<(), CliError> {
-        let text = read_input(file)?;
+        let bytes = read_input_bytes(file)?;
+        let text = if is_json(&bytes) {
+            text_of_input(file, &bytes)?
+        } else {
+            self.columns.read(bytes, console)?.to_string()
+        };
         let wanted = sections_in(&text).map_err(|reason| CliError::file(file, reason))?;
         let before = client.get(&item_path(&self.item, "/sections")).await;
         if matches!(&before, Err(CallError::Refused(problem)) if problem.status == 404) {
@@ -105,7 +118,11 @@ impl SectionsArgs {
         let named = |live: Value| decode(&live).map(|it: Section| (it.section, live));
         let before = sections.into_iter().map(named).collect::<Result<Vec<_>, _>>()?;
         check(&wanted, &before, console)?;
-        self.note_lookalikes(&wanted, &before, console);
+        let twins = twins(&wanted, &before)?.into_iter().map(|it| FindingKind::Twins.note(it));
+        let twins = Vec::from_iter(twins);
+        let objections = twins.iter().filter_map(|note| self.accepted.objection(note));
+        stop_for_findings(objections, "nothing was changed", console)?;
+        twins.iter().for_each(|note| print_note(&note.text, console));
         let indicator = progress::bar(wanted.len() as u64, "sections");
         let mut added = 0;
         let mut changed = 0;
@@ -144,29 +161,61 @@ impl SectionsArgs {
         console.message(&format!("sections: {added} added, {changed} changed, {same} unchanged"));
         Ok(())
     }
+}
 
-    /// Names each new section that may be an existing or an earlier one in another spelling.
-    fn note_lookalikes(
-        &self,
-        wanted: &[FileSection<'_>],
-        live: &[(String, Value)],
-        console: Console,
-    ) {
-        let names = BTreeSet::from_iter(live.iter().map(|(name, _)| name.as_str()));
-        let mut skeletons = BTreeMap::from_iter(names.iter().map(|name| (skeleton(name), *name)));
-        for FileSection { name, .. } in wanted.iter().filter(|it| !names.contains(&*it.name)) {
-            let other = *skeletons.entry(skeleton(name)).or_insert(name.as_str());
-            if other == name {
-                continue;
-            }
-            console.message(&format!(
-                "note: the new section {name:?} only looks like {other:?}. If they are one, \
-                 its units are on sale twice: run `holdfast unit block {} {}`",
-                shell_quote(&self.item),
-                shell_quote(name)
-            ));
+/// Returns whether a file begins with a bracket, in UTF-8 or UTF-16.
+fn is_json(bytes: &[u8]) -> bool {
+    matches!(bytes.iter().find(|byte| byte.is_ascii_graphic()), Some(b'{' | b'[') | None)
+}
+
+/// Describes each new section that may be an existing or an earlier one under another name.
+fn twins(wanted: &[FileSection<'_>], live: &[(String, Value)]) -> Result<Vec<String>, CallError> {
+    let names = BTreeSet::from_iter(live.iter().map(|(name, _)| name.as_str()));
+    let mut skeletons = BTreeMap::from_iter(names.iter().map(|name| (skeleton(name), *name)));
+    // Numbered boxes and days are a series: alike, and added one by one.
+    let mut omitted = BTreeMap::new();
+    let mut is_whole_plan = false;
+    for (name, body) in live {
+        if wanted.iter().any(|section| section.name == *name) {
+            is_whole_plan = true;
+        } else {
+            omitted.entry((series_of(name), places_of(body)?)).or_insert(name);
         }
     }
+    let mut found = Vec::new();
+    for FileSection { name, body, .. } in wanted.iter().filter(|it| !names.contains(&*it.name)) {
+        let advice = "If they are one, write the old name, or its units are on sale twice";
+        let other = *skeletons.entry(skeleton(name)).or_insert(name.as_str());
+        if other != name {
+            found.push(format!("the new section {name:?} only looks like {other:?}. {advice}"));
+            continue;
+        }
+        let places = places_of(body)?;
+        let series = series_of(name);
+        let renamed = omitted.iter().find(|((other_series, others), _)| {
+            let overlaps =
+                if is_whole_plan { !places.is_disjoint(others) } else { places == *others };
+            overlaps && *other_series != series
+        });
+        found.extend(renamed.map(|(_, other)| {
+            format!(
+                "the new section {name:?} has seats of {other:?}, which the file lacks. {advice}"
+            )
+        }));
+    }
+    Ok(found)
+}
+
+fn series_of(name: &str) -> String {
+    name.replace(|c: char| c.is_ascii_digit(), "")
+}
+
+/// Returns the ids of a section's units without the section's name.
+fn places_of(section: &Value) -> Result<BTreeSet<String>, CallError> {
+    let mut section: Section = decode(section)?;
+    section.section.clear();
+    let rows = Vec::from_iter(ChartRow::all_of(&section));
+    Ok(rows.iter().flat_map(ChartRow::units).map(|(id, _)| id).collect())
 }
 
 /// Returns a hall file's sections, which have distinct names.

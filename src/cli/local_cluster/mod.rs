@@ -366,7 +366,7 @@ fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
     let data = toml::Value::String(dir.display().to_string());
     format!(
         "[cluster]\nshards = {shards}\n\n[node]\ndata_dir = {data}\n\n[http]\nlisten = \"{}\"\n\
-         hosts = \"localhost\"\n\n[peer]\nlisten = \"{}\"\n",
+         \n[peer]\nlisten = \"{}\"\n",
         ports.http, ports.peer
     )
 }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::json::without_nulls;
 use super::output::format::{listed, or_blank};
-use super::output::{Console, is_interactive, schema_range, table};
+use super::output::{Console, is_interactive, schema_range, stdout, table};
 use super::request::send;
 use super::response::decode;
 use super::status::view::NodeView;
@@ -319,6 +319,9 @@ async fn begin(
     }
     let Some(watcher) = watcher else {
         // The response includes the token, which cannot be retrieved later.
+        if response["token"].is_string() {
+            stdout::keep_private("the join token")?;
+        }
         console.object(&response);
         return Ok(());
     };

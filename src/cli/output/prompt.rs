@@ -1,4 +1,4 @@
-//! Asks a person to confirm a step that cannot be undone. Never asks a program.
+//! Asks a person to confirm a step that cannot be undone. A script must pass `--yes` instead.
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
@@ -9,27 +9,25 @@ use crate::CliError;
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
 /// Returns whether a person can answer: stdin and stderr are terminals, and the output is not JSON.
-pub(crate) fn can_prompt(console: Console) -> bool {
+fn can_prompt(console: Console) -> bool {
     !console.is_json() && std::io::stdin().is_terminal() && is_interactive()
 }
 
-/// As [`confirm`], for a loss to which a program must agree too, with `--yes`.
-pub(crate) fn require_yes(console: Console, loss: &str) -> Result<(), CliError> {
+/// Refuses a script's command if it would reach [`confirm`], so that it need not do its work first.
+pub(crate) fn require_terminal(console: Console, question: &str) -> Result<(), CliError> {
     if can_prompt(console) {
-        return confirm(console, &format!("{loss}. Go on?"));
+        return Ok(());
     }
-    Err(CliError::Usage(format!("{loss}. Nothing was changed; add --yes to go on")))
+    Err(CliError::Usage(format!("{question} Nothing was changed: in a script, add --yes")))
 }
 
-/// Asks for a yes if [`can_prompt`] holds.
+/// Asks for a yes.
 ///
 /// # Errors
 ///
-/// [`CliError::Usage`] for any other answer, and for the end of the input.
+/// [`CliError::Usage`] for any other answer, for the end of the input, and if nobody can answer.
 pub(crate) fn confirm(console: Console, question: &str) -> Result<(), CliError> {
-    if !can_prompt(console) {
-        return Ok(());
-    }
+    require_terminal(console, question)?;
     write!(std::io::stderr(), "{} [y/N] ", super::commands::complete(question))?;
     let mut answer = String::new();
     std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;

@@ -1,10 +1,12 @@
-//! Looks at the file to which a shell has sent stdout.
+//! Inspects and protects the file to which a shell has sent stdout.
 
 use std::fs::{self, File, Metadata};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
-use super::Console;
+use rustix::fs::{Mode, fchmod};
+
+use crate::CliError;
 
 /// The permission of other users to read a file.
 const READ_BY_OTHERS: u32 = 0o004;
@@ -19,13 +21,20 @@ pub(crate) fn is_discarded() -> bool {
     ["/dev/null", "/dev/zero"].iter().flat_map(fs::metadata).any(|sink| sink.rdev() == own.rdev())
 }
 
-/// Warns if stdout, which has received `secret`, is a file that every user can read. The mode
-/// stays, because a service of another user may depend on it.
-pub(crate) fn warn_if_public(console: Console, secret: &str) {
-    if metadata().is_some_and(|own| own.is_file() && own.mode() & READ_BY_OTHERS != 0) {
-        console.message(&format!(
-            "warning: the output file has {secret}, and its mode lets every user read it. Run \
-             `chmod 600` on it, and `umask 077` before you write another"
-        ));
+/// Takes every right from other users if stdout is a file. Call it before a secret is made.
+///
+/// # Errors
+///
+/// [`CliError::Usage`] if the file belongs to somebody else, and every user can read it.
+pub(crate) fn keep_private(secret: &str) -> Result<(), CliError> {
+    let Some(mode) = metadata().filter(Metadata::is_file).map(|own| own.mode()) else {
+        return Ok(());
+    };
+    match fchmod(std::io::stdout(), Mode::from_raw_mode(mode & 0o700)) {
+        Err(error) if mode & READ_BY_OTHERS != 0 => Err(CliError::Usage(format!(
+            "every user could read {secret} in the output file, whose mode cannot be changed \
+             ({error}). Write to a file of your own, or to a pipe"
+        ))),
+        Ok(()) | Err(_) => Ok(()),
     }
 }

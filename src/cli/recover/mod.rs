@@ -54,7 +54,7 @@ pub(super) struct Recover {
     /// Accept the loss of any data that is not in these directories.
     #[arg(long)]
     accept_loss: bool,
-    /// Skip the prompt about the other nodes. There is none without a terminal or with --json.
+    /// State that the other nodes are gone, instead of being asked. A script needs this.
     #[arg(long, short, requires = "to")]
     yes: bool,
     /// Accept damaged logs up to the damage. Later entries are lost.
@@ -129,8 +129,11 @@ impl Recover {
             let refusal = CliError::Usage(format!("nothing was written. {objection}"));
             return Err(self.sales.unrecorded(refusal));
         }
-        if would_write && !self.yes {
-            prompt::confirm(console, "Are all other nodes gone for good?")?;
+        if would_write {
+            self.sales.require_choice()?;
+            if !self.yes {
+                prompt::confirm(console, "Are all other nodes gone for good?")?;
+            }
         }
         let unfit = recovery.sales().unfit.len();
         let missing = recovery.missing_volumes().clone();

@@ -54,6 +54,10 @@ pub(crate) struct SalesArg {
     /// At most 128 MiB and 1,000,000 rows.
     #[arg(long, value_name = "FILE")]
     sales: Option<PathBuf>,
+    /// State that no paid sale is lost, or that `holdfast sales record` will add the lost ones
+    /// before the items are resumed.
+    #[arg(long, conflicts_with = "sales")]
+    no_sales: bool,
 }
 
 impl SalesArg {
@@ -68,13 +72,21 @@ impl SalesArg {
     /// Returns the advice that ends a run without `--to`, if nothing objects to a new cluster.
     pub(crate) fn next_step(&self) -> String {
         let repeat = "repeat the command with --to NEW_DIR --accept-loss";
-        if self.is_given() {
+        if self.is_given() || self.no_sales {
             return format!("To proceed, {repeat}");
         }
-        format!(
-            "To proceed, export your payments, and {repeat} --sales FILE. Without --sales, the \
-             last paid orders may be lost, and their units would sell again"
-        )
+        format!("To proceed, export your payments, and {repeat} --sales FILE")
+    }
+
+    /// Refuses to write a cluster that may sell the units of lost sales again, unasked.
+    pub(crate) fn require_choice(&self) -> Result<(), CliError> {
+        if self.is_given() || self.no_sales {
+            return Ok(());
+        }
+        let cause = "nothing was written. The last paid orders may be lost, and their units would \
+                     sell again. Export your payments and pass --sales FILE, or pass --no-sales if \
+                     there are none";
+        Err(CliError::Usage(cause.to_owned()))
     }
 
     /// Adds to a usage error that no sale was recorded, in case an earlier run lacked `--sales`.

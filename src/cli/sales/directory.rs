@@ -14,7 +14,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use holdfast_server::storage::{
-    Disk, JobLock, RealDisk, create_dir_durably, is_full, read_if_exists, write_durably,
+    Disk, JobLock, Ownership, RealDisk, create_owned_dir, is_full, read_if_exists,
 };
 
 use super::state::{SalesFile, SalesState};
@@ -34,6 +34,7 @@ const START_AGAIN: &str = "Put back a copy of it that is as new as the last file
 #[derive(Debug)]
 pub(super) struct SalesDirectory {
     path: PathBuf,
+    ownership: Ownership,
     published: Vec<SalesFile>,
     _lock: JobLock,
 }
@@ -53,10 +54,11 @@ impl SalesDirectory {
         if path.is_file() {
             return Err(CliError::file(path, "that is a file: name a directory in --to"));
         }
-        create_dir_durably(&RealDisk, path).map_err(|error| failure(path, &error))?;
+        let ownership = create_owned_dir(path).and_then(|()| Ownership::of(path));
+        let ownership = ownership.map_err(|error| failure(path, &error))?;
         let path = path.to_owned();
         let published = Vec::new();
-        let mut directory = SalesDirectory { _lock: lock(&path)?, path, published };
+        let mut directory = SalesDirectory { _lock: lock(&path)?, path, ownership, published };
         let names = RealDisk.list(&directory.path).map_err(|e| failure(&directory.path, &e))?;
         let state = directory.read_state(&names)?;
         let last = state.as_ref().and_then(|state| state.last_file);
@@ -95,7 +97,7 @@ impl SalesDirectory {
 
     pub(super) fn draft(&self, file: SalesFile) -> Result<SalesDraft, CliError> {
         let path = self.path.join(draft_name(&file));
-        let handle = File::create_new(&path).map_err(|error| failure(&path, &error))?;
+        let handle = self.ownership.create(&path).map_err(|error| failure(&path, &error))?;
         Ok(SalesDraft { file, path, handle })
     }
 
@@ -111,7 +113,8 @@ impl SalesDirectory {
             state.last_file = Some(draft.file);
         }
         // The draft outlives a failure here, because the new state may be in place.
-        write_durably(&RealDisk, &self.path, STATE_FILE, state.encode().as_bytes())
+        self.ownership
+            .write_private(&self.state_path(), |out| out.write_all(state.encode().as_bytes()))
             .map_err(|error| failure(&self.state_path(), &error))?;
         draft.map_or(Ok(()), |draft| self.publish(draft.file))
     }
@@ -159,7 +162,7 @@ impl SalesDraft {
 
 fn lock(dir: &Path) -> Result<JobLock, CliError> {
     let path = dir.join(LOCK_FILE);
-    JobLock::take(&path, 0o666).map_err(|error| failure(&path, &error))?.ok_or_else(|| {
+    JobLock::take(dir, LOCK_FILE).map_err(|error| failure(&path, &error))?.ok_or_else(|| {
         CliError::Unavailable(format!(
             "{}: another export is writing to this directory. Run again when it has ended",
             dir.display()

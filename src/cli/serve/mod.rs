@@ -32,11 +32,11 @@ const SIGTERM: &str = "SIGTERM";
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast serve --config config/cluster/n1.toml
-  HOLDFAST_NODE__DATA_DIR=/var/lib/holdfast holdfast serve --set http.listen=0.0.0.0:7101
+  HOLDFAST_NODE__DATA_DIR=/var/lib/holdfast holdfast serve --set http.listen=127.0.0.1:8101
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
   holdfast serve --dev
-  holdfast serve --dev --set http.listen=0.0.0.0:7101 --set http.advertise=NAME:7101
+  holdfast serve --dev --insecure --set http.listen=0.0.0.0:7101 --set http.advertise=NAME:7101
 
 Without --dev, a new node is empty until `holdfast cluster init` creates a cluster with it, or
 --join adds it to a running cluster (`holdfast node add` prints the token).
@@ -60,6 +60,10 @@ pub(super) struct Serve {
     /// way and `holdfast cluster upgrade` has run. Like `--set node.migrate=on`.
     #[arg(long, conflicts_with = "dev")]
     migrate: bool,
+    /// Listen beyond the loopback without TLS or tokens, as in a test container or behind a service
+    /// mesh. Like `--set access.insecure=on`.
+    #[arg(long)]
+    insecure: bool,
     /// The TOML configuration file. Without it, only defaults and the environment apply.
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CONFIG")]
     config: Option<PathBuf>,
@@ -91,6 +95,7 @@ pub(super) struct Serve {
 
 impl Serve {
     pub(super) fn run(mut self, global: GlobalArgs) -> Result<(), CliError> {
+        self.set.extend(self.insecure.then(|| ("access.insecure".to_owned(), "on".to_owned())));
         if self.dev {
             let inherited = std::env::var_os("HOLDFAST_CONFIG").map(PathBuf::from);
             if self.config.is_some() && self.config != inherited {

@@ -16,6 +16,7 @@ mod memory;
 mod poll;
 mod restore;
 mod retention;
+mod schema;
 pub(super) mod shops;
 mod shortage;
 mod tables;
@@ -113,6 +114,7 @@ impl Status {
             findings.extend(history::notes(&views));
             findings.extend(memory::notes(&views));
             findings.extend(of_retention);
+            findings.extend(schema::finding(&cluster, &views));
             alerts.extend(findings.iter().cloned());
             restore::sort_as_steps(&mut alerts, &cluster, of_shops);
             sale_findings = Some(findings);

@@ -61,7 +61,7 @@ impl ClusterPoll {
         let mut alerts = all_alerts(&cluster, &views, failures);
         for alert in &mut alerts {
             alert.act = global.credentials.secure_advice(&alert.act);
-            if alert.kind == Some(AlertKind::DistantLearner) {
+            if matches!(alert.kind, Some(AlertKind::DistantLearner | AlertKind::LedgerTime)) {
                 alert.severity = AlertLevel::Note;
             }
         }

@@ -31,6 +31,7 @@ pub(crate) struct NodeView {
     pub(crate) shards: Vec<Shard>,
     pub(crate) homes: HomeRule,
     pub(crate) schema: Option<Schema>,
+    pub(crate) upgradable_for_ms: Option<u64>,
     pub(crate) disk: Option<NodeDisk>,
     pub(crate) clock: Option<NodeClock>,
     /// By name, so that the timers of newer nodes are compared too.

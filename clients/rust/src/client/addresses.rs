@@ -3,6 +3,9 @@
 //! A hint only selects the first node to try. When a node fails, the client drops its hints and
 //! tries the next node. A stall moves only its own call, because the node may serve all other items
 //! and the next one may be dead. The rotation skips the nodes that have just timed out.
+//!
+//! A URL with a path names a gateway. The addresses that the nodes behind it report may mean another
+//! cluster on this side of it, so the client learns none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -115,8 +118,22 @@ impl NodeAddresses {
         self.nodes.iter().any(|node| is_https(node) != is_https(&self.nodes[0]))
     }
 
-    /// Returns the base URL for an address in a response. A response cannot downgrade `https`.
-    pub(super) fn learned_url(&self, address: &str) -> Option<String> {
+    /// Returns the base URL to which `location` redirects a request for `path`.
+    pub(super) fn redirected_url(&self, location: &str, path: &str) -> Option<String> {
+        match location.strip_suffix(path) {
+            Some(base) if has_path(base) => self.secured_url(base),
+            Some(_) | None => self.learned_url(origin_of(location)),
+        }
+    }
+
+    /// Returns the base URL for a node's address in a response.
+    fn learned_url(&self, address: &str) -> Option<String> {
+        let is_behind_gateway = self.nodes.iter().any(|node| has_path(node));
+        self.secured_url(address).filter(|_| !is_behind_gateway)
+    }
+
+    /// A response cannot downgrade `https`.
+    fn secured_url(&self, address: &str) -> Option<String> {
         let url = base_url(address).ok()?;
         let keeps_tls = self.nodes.iter().any(|node| is_https(node));
         Some(if keeps_tls { url.replacen("http://", "https://", 1) } else { url })
@@ -124,7 +141,7 @@ impl NodeAddresses {
 
     /// Returns whether a token would cross the network in clear text to a node that may refuse it.
     pub(super) fn needs_plain_check(&self, node: &str) -> bool {
-        let Some(address) = node.strip_prefix("http://") else { return false };
+        let Some(address) = origin_of(node).strip_prefix("http://") else { return false };
         let is_local = address.starts_with("localhost:")
             || address.parse::<std::net::SocketAddr>().is_ok_and(|at| at.ip().is_loopback());
         !is_local && !self.plain.lock().contains(node)
@@ -169,11 +186,21 @@ pub fn is_https(url: &str) -> bool {
     url.starts_with("https://")
 }
 
-/// Reduces an `http` or `https` URL to its scheme and authority. A bare `host:port` means `http`.
+/// Returns a URL up to the end of its authority.
+fn origin_of(url: &str) -> &str {
+    let authority_at = url.find("://").map_or(0, |at| at + "://".len());
+    url[authority_at..].find(['/', '?']).map_or(url, |end| &url[..authority_at + end])
+}
+
+fn has_path(url: &str) -> bool {
+    origin_of(url).len() < url.len()
+}
+
+/// Returns an `http` or `https` URL without its final slashes. A bare `host:port` means `http`.
 ///
 /// # Errors
 ///
-/// [`CallError::Invalid`] for any other form.
+/// [`CallError::Invalid`] for any other form, and for a part that no request could carry.
 fn base_url(text: &str) -> Result<String, CallError> {
     let invalid =
         || CallError::Invalid(format!("{text:?} is not a URL like http://127.0.0.1:7101"));
@@ -184,9 +211,14 @@ fn base_url(text: &str) -> Result<String, CallError> {
         None if text.contains(':') => text,
         None => return Err(invalid()),
     };
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    match authority.parse::<http::uri::Authority>() {
-        Ok(parsed) if !parsed.host().is_empty() => Ok(format!("{scheme}://{authority}")),
+    if rest.contains(['?', '#', '@']) {
+        // The text may have a password.
+        let message = "a node's URL cannot have a user, a query or a fragment";
+        return Err(CallError::Invalid(message.to_owned()));
+    }
+    let url = format!("{scheme}://{}", rest.trim_end_matches('/'));
+    match url.parse::<http::Uri>() {
+        Ok(parsed) if parsed.host().is_some_and(|host| !host.is_empty()) => Ok(url),
         Ok(_) | Err(_) => Err(invalid()),
     }
 }
@@ -224,6 +256,22 @@ mod tests {
             let error = base_url(bad).expect_err(bad).to_string();
             assert!(error.contains("is not a URL"), "{bad}: {error}");
         }
-        assert_eq!(base_url("http://a:1/v1?x").expect("a URL"), "http://a:1");
+        for lossy in ["http://a:1/?x", "http://a:1#x", "http://ann:secret@a:1"] {
+            assert!(!base_url(lossy).expect_err(lossy).to_string().contains("secret"));
+        }
+    }
+
+    /// `--url http://gateway/staging` changed the production cluster at `http://gateway/`.
+    #[test]
+    fn path_of_a_gateway_is_kept_whatever_the_responses_say() {
+        let addresses = NodeAddresses::new(&["http://gateway/staging/".to_owned()]).expect("a URL");
+        addresses.learn(Some("x"), "http://127.0.0.1:7101");
+        addresses.set_spares(&["http://127.0.0.1:7102".to_owned()]);
+        assert_eq!(addresses.first(Some("x")), "http://gateway/staging");
+        assert_eq!(addresses.after_failure_of("http://gateway/staging"), "http://gateway/staging");
+        let redirected = |location| addresses.redirected_url(location, "/v1/x");
+        let secure = redirected("https://gateway/staging/v1/x");
+        assert_eq!(secure.as_deref(), Some("https://gateway/staging"));
+        assert_eq!(redirected("http://gateway/v1/x"), None);
     }
 }

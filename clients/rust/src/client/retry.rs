@@ -517,8 +517,11 @@ impl Client {
 
     fn classify(&self, request: &ClientRequest, node: &str, answer: Incoming) -> Attempt {
         if answer.status.is_redirection() {
-            let leader = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
-            if let Some(leader) = leader.and_then(|url| self.shared.addresses.learned_url(url)) {
+            let location = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+            let addresses = &self.shared.addresses;
+            if let Some(leader) =
+                location.and_then(|it| addresses.redirected_url(it, &request.path))
+            {
                 return Attempt::Redirect(leader);
             }
         }

@@ -259,6 +259,9 @@ impl BackupRun {
     }
 
     pub(super) async fn write_stdout(mut self, keys: &BackupKeys) -> Result<(), CliError> {
+        if !keys.encrypts() {
+            stdout::keep_private("every buyer and the cluster's key")?;
+        }
         self.bar = progress::spinner("asking the nodes");
         let mut stream = self.nodes.open(&StreamQuery::default()).await?;
         let incomplete =
@@ -292,9 +295,6 @@ impl BackupRun {
         if stdout::is_discarded() {
             self.note("stdout keeps nothing, so the nodes do not count this as a backup");
             return Ok(());
-        }
-        if !keys.encrypts() {
-            stdout::warn_if_public(self.console, "every buyer and the cluster's key");
         }
         self.report(cluster_id, &end).await
     }

@@ -6,6 +6,7 @@
 use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX};
 use holdfast_client::{CallError, Client, ItemInfo, StockRow, path_segment};
 
+use crate::item::findings::{FindingKind, Note};
 use crate::item::outline::{read_stock, sells_on_several_shards};
 use crate::item::sheet::cells::excerpt;
 use crate::item::sheet::columns::STOCK_COLUMNS;
@@ -19,26 +20,26 @@ const LIMITS: [u32; 3] = [64, 192, LIST_LIMIT_MAX - 256];
 const SPAN_MS: u64 = 60 * 86_400_000;
 
 /// Returns the notes for a row whose item does not exist.
-pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
+pub(super) fn of_new_item(row: &SheetRow) -> Vec<Note> {
     let Some(total) = row.total() else { return Vec::new() };
     let [available, held, sold] = row.stock;
     let held = held.unwrap_or(0);
     let sold = sold.unwrap_or(0);
-    let mut notes = Vec::from_iter(disagreement(row, total, &StockRow::default()));
+    let mut notes = Vec::from_iter(disagreement(row, total, &StockRow::default()).map(Note::from));
     if held + sold > 0 && total > available.unwrap_or(0) {
-        notes.push(format!(
+        notes.push(FindingKind::Figures.note(format!(
             "has {sold} sold and {held} held, but a new item has no holds: all {total} units go on \
              sale. To sell only the rest, write a total of {} with none sold or held",
             total.saturating_sub(held + sold)
-        ));
+        )));
     }
     if let [Some(on_hand), allowance, _] = row.shelf {
-        notes.push(format!(
+        notes.push(FindingKind::Figures.note(format!(
             "has {on_hand} on hand and an allowance of {}, but a new item has no shelf: it sells \
              its total of {total} as ordinary units. To restore both, use `holdfast item adjust` \
              with --on-hand and --allowance",
             allowance.unwrap_or(0)
-        ));
+        )));
     }
     notes
 }
@@ -48,7 +49,7 @@ pub(super) async fn of_item(
     client: &Client,
     row: &SheetRow,
     item: &ItemInfo,
-) -> Result<Vec<String>, CallError> {
+) -> Result<Vec<Note>, CallError> {
     let current = item.total;
     let total = row.total().unwrap_or(current);
     let sold = row.stock[2].unwrap_or(0);
@@ -64,44 +65,48 @@ pub(super) async fn of_item(
         // A bundle's parts may allow less than its own figures do.
         let is_limited =
             !item.includes.is_empty() && sum(row, &live).is_some_and(|sum| sum <= total);
-        notes.extend(disagreement(row, total, &live).filter(|_| !is_limited));
+        // With an unchanged total, the user has edited a figure that is not imported.
+        let kind = (total == current).then_some(FindingKind::Figures);
+        let disagreement = disagreement(row, total, &live).filter(|_| !is_limited);
+        notes.extend(disagreement.map(|text| Note { kind, text }));
         notes.extend(effect_on_kind(row, total, &live));
         if total >= current && sold > live.sold && live.short.unwrap_or(0) == 0 {
-            notes.push(format!(
+            notes.push(FindingKind::Figures.note(format!(
                 "has {sold} sold, but the item has sold {}. With a total of {total}, the \
                  difference is on sale again",
                 live.sold
-            ));
+            )));
         }
     }
     if total != current {
-        notes.extend(staleness(client, row, total, current).await?);
+        let staleness = staleness(client, row, total, current).await?;
+        notes.extend(staleness.map(|text| FindingKind::OldTotals.note(text)));
     }
     Ok(notes)
 }
 
 /// Returns a note if the kind of item gives a row's figures another effect than they seem to have.
-fn effect_on_kind(row: &SheetRow, total: u64, live: &StockRow) -> Option<String> {
+fn effect_on_kind(row: &SheetRow, total: u64, live: &StockRow) -> Option<Note> {
     let change = total.cast_signed() - live.total.cast_signed();
     match live.on_hand {
         // Other tracked items refuse a new total.
         Some(on_hand)
             if change != 0 && live.allowance.unwrap_or(0) == 0 && live.short.unwrap_or(0) == 0 =>
         {
-            Some(format!(
+            Some(Note::from(format!(
                 "is tracked, so a total of {total} takes its on_hand from {on_hand} to {}. To \
                  enter the units on the shelf, use `holdfast item export --count`",
                 on_hand + change
-            ))
+            )))
         }
-        None if row.shelf[..2].iter().any(Option::is_some) => Some(
+        None if row.shelf[..2].iter().any(Option::is_some) => Some(FindingKind::Figures.note(
             "was never counted, and a stock list does not import `on_hand` and `allowance`: use \
              `holdfast item export --count`"
                 .to_owned(),
-        ),
+        )),
         Some(_) | None => live.limited_by.as_ref().filter(|_| change > 0).map(|part| {
             let available = live.available;
-            format!("is a bundle, and its part {part:?} allows {available}, whatever the total")
+            format!("is a bundle, and its part {part:?} allows {available}, whatever the total").into()
         }),
     }
 }

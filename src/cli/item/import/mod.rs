@@ -1,7 +1,7 @@
 //! `holdfast item import`: creates and updates items from a stock list, or records a count.
 //!
-//! Nothing is sent unless the whole file is valid. Rows are then independent and idempotent, so a
-//! second run completes an interrupted one.
+//! Nothing is written unless the whole file is valid, and every row was compared with its item.
+//! Rows are then independent and idempotent, so a second run completes an interrupted one.
 
 mod count;
 mod figures;
@@ -20,11 +20,12 @@ use tokio::sync::OnceCell;
 
 use super::collapse::spread_note;
 use super::concurrency;
+use super::findings::{FindingKind, Note};
 use super::lookalikes::Lookalikes;
 use super::outline::decode_item;
-use super::sheet::list::{SheetRow, read_list};
+use super::sheet::list::{NOTHING_IMPORTED, SheetRow, read_list};
 use super::sheet::mapping::MappingArgs;
-use super::sheet::{SkippedRow, print_note};
+use super::sheet::{SkippedRow, print_note, stop_for_findings};
 use crate::CliError;
 use crate::output::format::counted;
 use crate::output::{Console, escape_controls, progress};
@@ -56,8 +57,8 @@ struct ImportRun<'a> {
     rows: &'a [SheetRow],
     /// Read when the first item is found missing, and therefore before any is created.
     lookalikes: OnceCell<Lookalikes<'a>>,
-    /// Each note with its row. A note precedes its row's write, so an interruption loses none.
-    notes: RefCell<Vec<(usize, String)>>,
+    /// Each note with its row.
+    notes: RefCell<Vec<(usize, Note)>>,
     /// The rows that create a spread item. They share one note.
     spread_rows: RefCell<Vec<usize>>,
 }
@@ -131,8 +132,16 @@ impl ImportArgs {
             notes: RefCell::default(),
             spread_rows: RefCell::default(),
         };
-        let sent = repeatable(run.import_rows(&mut report)).await;
+        let reviewed = repeatable(run.review_rows(&mut report)).await.flatten();
         let mut notes = run.notes.take();
+        notes.sort_by_key(|(row, _)| *row);
+        let objections = notes.iter().filter_map(|(_, note)| self.mapping.accepted.objection(note));
+        stop_for_findings(objections, NOTHING_IMPORTED, console)?;
+        let sent = match reviewed {
+            Ok(writes) => repeatable(run.write_rows(writes, &mut report)).await.flatten(),
+            Err(error) => Err(error),
+        };
+        let mut notes = Vec::from_iter(notes.into_iter().map(|(row, note)| (row, note.text)));
         notes.extend(sheet.rows.iter().find_map(lifetime_note));
         let first_spread = run.spread_rows.take().into_iter().min();
         notes.extend(
@@ -141,7 +150,7 @@ impl ImportArgs {
         notes.sort_by_key(|(row, _)| *row);
         let print = |note: &String| print_note(note, console);
         report.notes.extend(notes.into_iter().map(|(_, note)| note).inspect(print));
-        let result = sent.flatten().and_then(|()| report.verdict());
+        let result = sent.and_then(|()| report.verdict());
         if let Err(failure) = &result {
             report.error = Some(failure.to_string());
             report.exit_code = failure.exit_code();
@@ -162,10 +171,40 @@ fn lifetime_note(row: &SheetRow) -> Option<(usize, String)> {
 }
 
 impl<'a> ImportRun<'a> {
-    async fn import_rows(&self, report: &mut ImportReport<'a>) -> Result<(), CliError> {
-        let bar = progress::bar(self.rows.len() as u64, "items");
+    /// Compares every row with its item. Reports the rows that need no write, and returns the others.
+    async fn review_rows(
+        &self,
+        report: &mut ImportReport<'a>,
+    ) -> Result<Vec<(&'a SheetRow, RowOutcome)>, CliError> {
+        let bar = progress::bar(self.rows.len() as u64, "rows checked");
         let mut outcomes = stream::iter(self.rows)
-            .map(|row| async move { (row, Box::pin(row::import(self, row)).await) })
+            .map(|row| async move { (row, Box::pin(row::review(self, row)).await) })
+            .buffer_unordered(concurrency(self.client).await);
+        let mut writes = Vec::new();
+        while let Some((row, outcome)) = outcomes.next().await {
+            match outcome? {
+                write if write.is_write() && !self.options.dry_run => writes.push((row, write)),
+                outcome => report.add(row, outcome),
+            }
+            bar.inc(1);
+        }
+        writes.sort_unstable_by_key(|(row, _)| row.number);
+        Ok(writes)
+    }
+
+    async fn write_rows(
+        &self,
+        writes: Vec<(&'a SheetRow, RowOutcome)>,
+        report: &mut ImportReport<'a>,
+    ) -> Result<(), CliError> {
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let bar = progress::bar(writes.len() as u64, "items");
+        let import =
+            async |(row, reviewed)| (row, Box::pin(row::import(self, row, &reviewed)).await);
+        let mut outcomes = stream::iter(writes)
+            .map(|it| import(it))
             .buffer_unordered(concurrency(self.client).await);
         while let Some((row, outcome)) = outcomes.next().await {
             report.add(row, outcome?);
@@ -174,9 +213,19 @@ impl<'a> ImportRun<'a> {
         Ok(())
     }
 
-    /// Records the signs that a row puts other units on sale than its author meant.
-    async fn take_notes(&self, row: &SheetRow, item: Option<&Value>) -> Result<(), CliError> {
-        let notes = match item {
+    /// Keeps a row's notes. A row that is reported and left alone stops no other.
+    fn record(&self, row: &SheetRow, outcome: &RowOutcome, notes: Vec<Note>) {
+        let SheetRow { number, item, .. } = row;
+        let passes = outcome.is_write() || matches!(outcome, RowOutcome::Unchanged);
+        self.notes.borrow_mut().extend(notes.into_iter().map(|Note { kind, text }| {
+            let text = format!("row {number}: {item:?} {text}");
+            (*number, Note { kind: kind.filter(|_| passes), text })
+        }));
+    }
+
+    /// Returns the signs that a row puts other units on sale than its author meant.
+    async fn notes_on(&self, row: &SheetRow, item: Option<&Value>) -> Result<Vec<Note>, CliError> {
+        Ok(match item {
             Some(item) => figures::of_item(self.client, row, &decode_item(item)?).await?,
             None => {
                 if row
@@ -188,13 +237,10 @@ impl<'a> ImportRun<'a> {
                 }
                 let read = || Box::pin(Lookalikes::read(self.client, self.rows));
                 let lookalike = self.lookalikes.get_or_try_init(read).await?.note(row);
-                lookalike.into_iter().chain(figures::of_new_item(row)).collect()
+                let twin = lookalike.map(|text| FindingKind::Twins.note(text));
+                twin.into_iter().chain(figures::of_new_item(row)).collect()
             }
-        };
-        let SheetRow { number, item, .. } = row;
-        let notes = notes.iter().map(|note| (*number, format!("row {number}: {item:?} {note}")));
-        self.notes.borrow_mut().extend(notes);
-        Ok(())
+        })
     }
 }
 

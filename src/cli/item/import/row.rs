@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::ImportRun;
 use crate::CliError;
 use crate::item::outline::{ForcedPause, buckets_of, decode_item, is_spread, read_stock};
-use crate::item::sheet::columns;
+use crate::item::sheet::columns::{self, OMITTED_COLUMN};
 use crate::item::sheet::list::SheetRow;
 use crate::item::{definition_of, find};
 use crate::json::without_nulls;
@@ -38,6 +38,10 @@ pub(super) enum RowOutcome {
 }
 
 impl RowOutcome {
+    pub(super) fn is_write(&self) -> bool {
+        matches!(self, RowOutcome::Created | RowOutcome::Updated { .. })
+    }
+
     /// Returns the total before and after the row, if the row changes it.
     pub(super) fn totals(&self, row: &SheetRow) -> Option<(u64, u64)> {
         let from = match self {
@@ -60,30 +64,49 @@ pub(super) struct FieldChange {
     pub(super) to: Value,
 }
 
-/// Imports a row.
+/// Returns what an import would do with a row now, and records its notes. Writes nothing.
+pub(super) async fn review(run: &ImportRun<'_>, row: &SheetRow) -> Result<RowOutcome, CliError> {
+    let ImportRun { client, options, .. } = run;
+    let found = find_item(client, row).await?;
+    let notes = run.notes_on(row, found.as_ref()).await?;
+    let (mut outcome, _) = plan(client, row, found, options.update).await?;
+    if options.dry_run && is_linked_total(client, &row.item, &outcome).await? {
+        outcome = RowOutcome::Refused { reason: LINKED.to_owned() };
+    }
+    run.record(row, &outcome, notes);
+    Ok(outcome)
+}
+
+async fn find_item(client: &Client, row: &SheetRow) -> Result<Option<Value>, CallError> {
+    let found = find(client, &item_path(&row.item, "")).await?;
+    // `PUT` waits for a deletion to finish, and then creates the item again.
+    Ok(found.filter(|item| !ForcedPause::Deletion.applies_to(item)))
+}
+
+/// Imports a row whose review had the outcome `reviewed`.
 ///
 /// # Errors
 ///
 /// A failure that other rows would meet too, such as a lost quorum or a missing right.
-pub(super) async fn import(run: &ImportRun<'_>, row: &SheetRow) -> Result<RowOutcome, CliError> {
+pub(super) async fn import(
+    run: &ImportRun<'_>,
+    row: &SheetRow,
+    reviewed: &RowOutcome,
+) -> Result<RowOutcome, CliError> {
     let ImportRun { client, options, .. } = run;
     // The outcome of a write that got no response. It counts once the item matches the row.
     let mut unanswered = None;
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let found = find(client, &item_path(&row.item, "")).await?;
-        // `PUT` waits for a deletion to finish, and then creates the item again.
-        let found = found.filter(|item| !ForcedPause::Deletion.applies_to(item));
-        if attempts == 1 {
-            run.take_notes(row, found.as_ref()).await?;
-        }
-        let (outcome, wanted) = plan(client, row, found, options.update).await?;
-        if options.dry_run && is_linked_total(client, &row.item, &outcome).await? {
-            return Ok(RowOutcome::Refused { reason: LINKED.to_owned() });
-        }
+        let (outcome, wanted) =
+            plan(client, row, find_item(client, row).await?, options.update).await?;
+        let totals = outcome.totals(row);
         let written = match &outcome {
-            RowOutcome::Created | RowOutcome::Updated { .. } if options.dry_run => Ok(()),
+            RowOutcome::Updated { .. } if totals.is_some() && totals != reviewed.totals(row) => {
+                let reason = "its total has changed during the import: check the row".to_owned();
+                return Ok(RowOutcome::Refused { reason });
+            }
             RowOutcome::Created => create(client, &row.item, wanted).await,
             RowOutcome::Updated { changes } => update(client, &row.item, &wanted, changes).await,
             RowOutcome::Unchanged => return Ok(unanswered.unwrap_or(outcome)),
@@ -122,6 +145,13 @@ async fn plan(
     let refuse = |reason| Ok((RowOutcome::Refused { reason }, Value::Null));
     if found.is_none() && row.total().is_none() {
         return refuse("there is no such item, and a new one needs the column `total`".into());
+    }
+    if found.is_none() && !row.omitted.is_empty() {
+        return refuse(format!(
+            "the export could not carry all of this item ({}), so a new one would sell \
+             differently. Create it as it was first, or empty its cell `{OMITTED_COLUMN}`",
+            row.omitted
+        ));
     }
     let info = found.as_ref().map(decode_item).transpose()?;
     let current = found.zip(info.as_ref());

@@ -19,6 +19,8 @@ pub(crate) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];
 /// the first three.
 pub(crate) const DETAIL_COLUMNS: [&str; 5] =
     ["on_hand", "allowance", "shipped", "earmarked", "limited_by"];
+/// The column in which an export names the state and the settings that it cannot carry.
+pub(crate) const OMITTED_COLUMN: &str = "holdfast_omitted";
 /// The most shards of a cluster, and therefore the most buckets of a region.
 const BUCKETS_MAX: u64 = 64;
 
@@ -87,7 +89,7 @@ impl SheetColumn {
             }
             CellKind::Flag => cells::flag(text)?.into(),
             CellKind::OptOut => (!cells::flag(text)?).then_some(false).into(),
-            CellKind::Time => Timestamp::read(text)?.to_string().into(),
+            CellKind::Time => Timestamp::read(&with_joined_zone(text))?.to_string().into(),
             CellKind::Metadata => metadata(text)?,
         })
     }
@@ -121,6 +123,15 @@ impl SheetColumn {
         } else if let Some(fields) = parent.as_object_mut() {
             fields.remove(self.member());
         }
+    }
+}
+
+/// Shops write a space before the zone, as in `2030-01-01 10:00:00 -0500`.
+fn with_joined_zone(time: &str) -> String {
+    match time.rsplit_once(' ') {
+        Some((local, zone)) if zone.starts_with(['+', '-']) => format!("{local}{zone}"),
+        Some((local, "UTC" | "Z")) => format!("{local}Z"),
+        Some(_) | None => time.to_owned(),
     }
 }
 

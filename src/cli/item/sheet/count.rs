@@ -76,7 +76,7 @@ pub(crate) fn read_count(
     console: Console,
 ) -> Result<Sheet<CountRow>, CliError> {
     let map = options.check(SheetKind::Count)?;
-    read_sheet(file, "nothing was counted", console, |text, notes| {
+    read_sheet(file, "nothing was counted", &options.accepted, console, |text, notes| {
         let header = map.header(text, notes)?;
         check_basis(&header, basis_flag).map_err(|why| SheetError::new(None, why))?;
         rivals::check(&header, options, SheetKind::Count, notes)?;

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::CliError;
 use crate::item::barcodes::is_like_barcode;
+use crate::item::findings::{AcceptedFindings, FindingKind};
 use crate::output::Console;
 use crate::output::format::listed;
 
@@ -89,6 +90,8 @@ pub(crate) struct DeliveryColumns {
     /// them later, correct the note and use --complete.
     #[arg(long)]
     skip_invalid: bool,
+    #[command(flatten)]
+    accepted: AcceptedFindings,
 }
 
 /// The sum of the rows with one name and region.
@@ -110,12 +113,7 @@ impl QuantityRow for DeliveryRow {
 }
 
 fn column(text: &str) -> Result<ColumnFlag, &'static str> {
-    let flag = text.split_once('=').and_then(|(field, header)| {
-        let mut fields = SheetKind::Delivery.fields().into_iter().chain(regions::FIELDS);
-        let field = fields.find(|it| is_named(field, it))?;
-        Some(ColumnFlag { field, header: header.trim().to_owned() })
-    });
-    flag.filter(|it| !it.header.is_empty())
+    ColumnFlag::among(SheetKind::Delivery.fields().into_iter().chain(regions::FIELDS), text)
         .ok_or("must be item=HEADER, quantity=HEADER, region=HEADER or protect=HEADER")
 }
 
@@ -155,7 +153,7 @@ impl DeliveryColumns {
             repeated: Some(RepeatedNames::Sum),
             ..MappingArgs::default()
         };
-        read_sheet(file, "nothing was received", console, |text, notes| {
+        read_sheet(file, "nothing was received", &self.accepted, console, |text, notes| {
             let mut options = given.clone();
             options.columns.extend(recognise_columns(text, &given)?);
             let map = options.check(SheetKind::Delivery);
@@ -170,7 +168,9 @@ impl DeliveryColumns {
                 notes.push(format!("these columns are ignored: {ignored}"));
             }
             if !reads_regions {
-                notes.extend(regions::note_on_ignored(&header));
+                notes.extend(
+                    regions::note_on_ignored(&header).map(|it| FindingKind::Columns.note(it)),
+                );
             } else if header.position("protect").is_none() {
                 notes.push(UNPROTECTED.to_owned());
             }

@@ -24,6 +24,7 @@ use super::statuses::StatusColumns;
 use super::table::{TableRow, read_rows};
 use super::{CsvRecord, ParsedRows, SheetError, SheetKind, SkippedRow, delivery, letters};
 use crate::item::barcodes::is_like_barcode;
+use crate::item::findings::{FindingKind, Notes};
 use crate::output::format::counted;
 
 /// The start of a row. It is incomplete if the row has errors.
@@ -101,7 +102,7 @@ pub(super) fn read_entries<T: QuantityRow>(
     header: &SheetHeader<'_>,
     options: &MappingArgs,
     kind: SheetKind,
-    notes: &mut Vec<String>,
+    notes: &mut Notes,
     mut complete: impl FnMut(StockEntry, &TableRow<'_>, &mut Vec<SheetError>) -> T,
 ) -> ParsedRows<T> {
     let columns = QuantityColumns::named(header, kind.quantity());
@@ -280,13 +281,14 @@ impl EntryReader<'_> {
     }
 
     /// Adds the notes on the whole file, and returns the skipped rows.
-    fn finish(self, notes: &mut Vec<String>) -> Vec<SkippedRow> {
+    fn finish(self, notes: &mut Notes) -> Vec<SkippedRow> {
         let header = self.header;
         notes.extend(self.notes_on_idle_flags());
         notes.extend(conditions::notes_on_idle(header, self.columns.is_some()));
         notes.extend([self.apostrophe, self.empty_part].into_iter().flatten());
         notes.extend(header.notes_on_thousands());
-        notes.extend(self.columns.iter().flat_map(|columns| columns.notes_on_unread(header)));
+        let unread = self.columns.iter().flat_map(|columns| columns.notes_on_unread(header));
+        notes.extend(unread.map(|text| FindingKind::Columns.note(text)));
         notes.extend(self.remarks.into_notes());
         notes.extend(self.statuses.notes(header));
         self.skipped

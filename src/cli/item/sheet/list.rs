@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::cells::excerpt;
-use super::columns::{self, COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, SheetColumn};
+use super::columns::{self, COLUMNS, DETAIL_COLUMNS, OMITTED_COLUMN, STOCK_COLUMNS, SheetColumn};
 use super::entries::{QuantityRow, StockEntry, read_entries};
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
@@ -13,6 +13,8 @@ use super::table::TableRow;
 use super::{CsvRecord, Sheet, SheetError, SheetKind, letters, money, read_sheet, rivals};
 use crate::CliError;
 use crate::output::Console;
+
+pub(crate) const NOTHING_IMPORTED: &str = "nothing was imported";
 
 #[derive(Debug)]
 pub(crate) struct SheetRow {
@@ -25,6 +27,8 @@ pub(crate) struct SheetRow {
     pub(crate) stock: [Option<u64>; 3],
     /// An export's `on_hand`, `allowance` and `shipped`. They are compared, never imported.
     pub(crate) shelf: [Option<i64>; 3],
+    /// The cell of [`OMITTED_COLUMN`]: what the exported item has, and a new one would lack.
+    pub(crate) omitted: String,
 }
 
 impl QuantityRow for SheetRow {
@@ -53,7 +57,7 @@ pub(crate) fn read_list(
     console: Console,
 ) -> Result<Sheet<SheetRow>, CliError> {
     let map = options.check(SheetKind::List)?;
-    read_sheet(file, "nothing was imported", console, |text, notes| {
+    read_sheet(file, NOTHING_IMPORTED, &options.accepted, console, |text, notes| {
         let header = map.header(text, notes)?;
         let stock = STOCK_COLUMNS
             .map(|name| header.record.position(name).filter(|_| !options.has_columns()));
@@ -66,12 +70,14 @@ pub(crate) fn read_list(
         rivals::check(&header, options, SheetKind::List, notes)?;
         let column_of = |field: &str| COLUMNS.iter().find(|column| column.name == field);
         let read: Vec<_> = header.columns.iter().filter_map(|(_, it)| column_of(it)).collect();
+        let omitted_at = header.record.position(OMITTED_COLUMN);
         let mut unread = None;
         let rows = read_entries(&header, options, SheetKind::List, notes, |entry, row, errors| {
             let cells = read_cells(&read, &entry, row, errors);
             let stock = read_figures(&header, stock, &row.record, &mut unread);
             let shelf = read_figures(&header, shelf, &row.record, &mut unread);
-            SheetRow { number: row.number(), item: entry.item, cells, stock, shelf }
+            let omitted = omitted_at.map_or("", |at| row.record.cell(at)).to_owned();
+            SheetRow { number: row.number(), item: entry.item, cells, stock, shelf, omitted }
         });
         notes.extend(unread);
         rows

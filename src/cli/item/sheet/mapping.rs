@@ -6,13 +6,14 @@
 use clap::{Args, ValueEnum};
 
 use super::cells::excerpt;
-use super::columns::{DETAIL_COLUMNS, STOCK_COLUMNS};
+use super::columns::{DETAIL_COLUMNS, OMITTED_COLUMN, STOCK_COLUMNS};
 use super::conditions;
 use super::decimals::DecimalMark;
 use super::header::SheetHeader;
 use super::quantity::{PREFERRED, SUBTRACTED, SUBTRACTED_MAX};
 use super::{CsvRecord, SheetError, SheetKind, is_named, letters, money, shops};
 use crate::CliError;
+use crate::item::findings::{AcceptedFindings, Notes};
 use crate::output::format::listed;
 
 /// The most columns that are joined into a name.
@@ -57,6 +58,8 @@ pub(crate) struct MappingArgs {
     /// variants, image rows and untracked products. Other errors still refuse the file.
     #[arg(long)]
     pub(super) skip_invalid: bool,
+    #[command(flatten)]
+    pub(crate) accepted: AcceptedFindings,
 }
 
 /// The quantity of a name that has several rows.
@@ -89,6 +92,16 @@ impl ColumnFlag {
                 listed(count)
             )),
         }
+    }
+
+    /// Reads `FIELD=HEADER` for one of these fields.
+    pub(super) fn among(
+        mut fields: impl Iterator<Item = &'static str>,
+        text: &str,
+    ) -> Option<ColumnFlag> {
+        let (field, header) = text.split_once('=').filter(|(_, it)| !it.trim().is_empty())?;
+        let field = fields.find(|known| is_named(field, known))?;
+        Some(ColumnFlag { field, header: header.trim().to_owned() })
     }
 
     /// Returns the positions of the columns with this name. An exact spelling excludes the others.
@@ -181,7 +194,7 @@ impl ColumnMap {
     pub(super) fn header<'a>(
         &self,
         text: &'a str,
-        notes: &mut Vec<String>,
+        notes: &mut Notes,
     ) -> Result<SheetHeader<'a>, SheetError> {
         let fields = self.kind.fields();
         let found = SheetHeader::find(text, |record| {
@@ -298,11 +311,12 @@ impl ColumnMap {
 fn note_unknown_columns(
     header: &SheetHeader<'_>,
     kind: SheetKind,
-    notes: &mut Vec<String>,
+    notes: &mut Notes,
 ) -> Result<(), SheetError> {
     // Outside an export, a column such as `on_hand` may stand for `total`.
     let is_export = DETAIL_COLUMNS.iter().all(|name| header.record.position(name).is_some());
     let compared = STOCK_COLUMNS.iter().chain(DETAIL_COLUMNS.iter().filter(|_| is_export));
+    let compared = compared.chain([&OMITTED_COLUMN]);
     let is_compared =
         |cell: &str| kind == SheetKind::List && compared.clone().any(|it| is_named(cell, it));
     let unknown: Vec<_> = header.unread().filter(|(_, cell)| !is_compared(cell)).collect();

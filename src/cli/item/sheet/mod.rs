@@ -21,6 +21,7 @@ mod quotes;
 mod regions;
 mod remarks;
 mod rivals;
+pub(super) mod seats;
 mod shops;
 mod signs;
 mod statuses;
@@ -35,6 +36,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::CliError;
+use crate::item::findings::{AcceptedFindings, Notes};
 use crate::json::read_bounded;
 use crate::output::advice::shell_quote;
 use crate::output::{Console, escape_controls, progress};
@@ -104,25 +106,48 @@ impl SheetKind {
 ///
 /// # Errors
 ///
-/// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
-/// `effect` completes the message, as in "nothing was imported".
+/// The file cannot be read, or has mistakes or findings that are not accepted. Each is printed with
+/// its place. `effect` completes the message, as in "nothing was imported".
 fn read_sheet<T>(
     file: &Path,
     effect: &str,
+    accepted: &AcceptedFindings,
     console: Console,
-    parse: impl FnOnce(&str, &mut Vec<String>) -> ParsedRows<T>,
+    parse: impl FnOnce(&str, &mut Notes) -> ParsedRows<T>,
 ) -> Result<Sheet<T>, CliError> {
-    let bytes = read_bounded(file, FILE_BYTES_MAX)?;
+    parse_sheet(read_bounded(file, FILE_BYTES_MAX)?, effect, accepted, console, parse)
+}
+
+/// As [`read_sheet`], for the bytes of a file.
+fn parse_sheet<T>(
+    bytes: Vec<u8>,
+    effect: &str,
+    accepted: &AcceptedFindings,
+    console: Console,
+    parse: impl FnOnce(&str, &mut Notes) -> ParsedRows<T>,
+) -> Result<Sheet<T>, CliError> {
     let spinner = progress::spinner("checking the file");
-    let mut notes = Vec::new();
+    let mut notes = Notes::default();
     let text = encoding::decode(&bytes, console.encoding())
         .map_err(|why| vec![SheetError::new(None, why)]);
     drop(bytes);
     let parsed = text.and_then(|text| parse(&text, &mut notes));
     spinner.finish_and_clear();
     let (rows, skipped) = parsed.map_err(|errors| report_errors(&errors, effect, console))?;
+    stop_for_findings(notes.0.iter().filter_map(|note| accepted.objection(note)), effect, console)?;
+    let notes = Vec::from_iter(notes.0.into_iter().map(|note| note.text));
     notes.iter().for_each(|note| print_note(note, console));
     Ok(Sheet { rows, skipped, notes })
+}
+
+/// Prints the objections to a file as its errors, and fails if there are any.
+pub(super) fn stop_for_findings(
+    objections: impl Iterator<Item = String>,
+    effect: &str,
+    console: Console,
+) -> Result<(), CliError> {
+    let errors = Vec::from_iter(objections.take(ERRORS_MAX).map(|it| SheetError::new(None, it)));
+    if errors.is_empty() { Ok(()) } else { Err(report_errors(&errors, effect, console)) }
 }
 
 pub(super) fn print_note(note: &str, console: Console) {

@@ -6,6 +6,7 @@
 use super::cells::{excerpt, is_digits};
 use super::header::SheetHeader;
 use super::{CsvRecord, SheetError, is_named, letters};
+use crate::item::findings::{FindingKind, Notes};
 
 /// The number of rows that are examined.
 const ROWS_MAX: usize = 1_000;
@@ -55,12 +56,12 @@ struct OtherColumn {
     is_quantity: bool,
 }
 
-/// Refuses a file whose `total` is money. Adds a note if it may be. `figures` reads a row's
+/// Refuses a file whose `total` is money. Adds a finding if it may be. `figures` reads a row's
 /// available, held and sold units.
 pub(super) fn check(
     header: &SheetHeader<'_>,
     figures: impl Fn(&CsvRecord<'_>) -> [Option<u64>; 3],
-    notes: &mut Vec<String>,
+    notes: &mut Notes,
 ) -> Result<(), SheetError> {
     let Some(total_at) = header.position("total") else { return Ok(()) };
     let others = other_columns(header);
@@ -103,7 +104,7 @@ pub(super) fn check(
     }
     match proof {
         Some(error) if majority > 0 => return Err(error),
-        Some(_) | None => notes.extend(doubt.map(|doubt| doubt.to_string())),
+        Some(_) | None => notes.extend(doubt.map(|it| FindingKind::Columns.note(it.to_string()))),
     }
     Ok(())
 }

@@ -74,7 +74,7 @@ pub(super) fn note_on_ignored(header: &SheetHeader<'_>) -> Option<String> {
     }
     Some(format!(
         "without --regions, the command ignores {}: no region's quota or floor rises, and any \
-         region can buy the units",
+         region can buy the units. To read them, add --regions",
         listed(columns.iter().map(|(_, name)| excerpt(name)))
     ))
 }

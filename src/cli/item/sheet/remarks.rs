@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::cells::excerpt;
+use crate::item::findings::{FindingKind, Note};
 use crate::output::format::{counted, listed};
 
 pub(super) const NAMED_ROWS_MAX: usize = 20;
@@ -19,6 +20,22 @@ pub(super) enum Remark {
     Parent,
     Unbalanced,
     Barcode,
+}
+
+impl Remark {
+    /// Returns `None` for the effect of a flag that the user has given.
+    fn finding(self) -> Option<FindingKind> {
+        match self {
+            Remark::Repeated
+            | Remark::NegativeAsZero
+            | Remark::OffSaleLeftOut
+            | Remark::OffSaleAsZero => None,
+            Remark::Unpublished | Remark::OffSale => Some(FindingKind::OffSale),
+            Remark::Parent => Some(FindingKind::Parents),
+            Remark::Unbalanced => Some(FindingKind::Figures),
+            Remark::Barcode => Some(FindingKind::Barcodes),
+        }
+    }
 }
 
 /// For each cause: the number of rows, and a description of the first ones by their numbers.
@@ -40,7 +57,7 @@ impl Remarks {
         self.0.contains_key(&remark)
     }
 
-    pub(super) fn into_notes(self) -> impl Iterator<Item = String> {
+    pub(super) fn into_notes(self) -> impl Iterator<Item = Note> {
         self.0.into_iter().map(|(remark, (count, named))| {
             let (finding, advice) = match remark {
                 Remark::Repeated => ("a repeated name is joined to its first row", ""),
@@ -72,17 +89,14 @@ impl Remarks {
                     "the available, committed and unavailable units do not add up to those on hand",
                     ". The quantity shown is read. If you typed another, correct the row",
                 ),
-                Remark::Barcode => (
-                    "a quantity looks like a barcode",
-                    ". It is read as a number of units. If it is wrong and this is no dry run, \
-                     correct the item at once",
-                ),
+                Remark::Barcode => ("a quantity looks like a barcode", ""),
             };
             let more = match count - named.len() {
                 0 => String::new(),
                 rest => format!(" and {}", counted(rest, "more row")),
             };
-            format!("{finding} in {}{more}{advice}", listed(named.values()))
+            let text = format!("{finding} in {}{more}{advice}", listed(named.values()));
+            Note { kind: remark.finding(), text }
         })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A rival needs both a telling header and a row in which it makes a difference. A field that
 //! `--column` names has none. A delivery note with a rival is refused, because its columns are
-//! guessed. Other files have Holdfast's own headers and get a note, unless a typed figure would be
+//! guessed. Other files have Holdfast's own headers and may accept it, unless a typed figure would be
 //! lost.
 
 use std::collections::HashMap;
@@ -15,6 +15,7 @@ use super::mapping::MappingArgs;
 use super::quantity::{QuantityColumns, names_withheld_units};
 use super::words::has_word;
 use super::{CsvRecord, SheetError, SheetKind, money, shell_word};
+use crate::item::findings::{FindingKind, Notes};
 
 /// The most columns whose rows are examined.
 const CANDIDATES_MAX: usize = 32;
@@ -77,12 +78,12 @@ struct RivalSearch<'a> {
     quantity: QuantityColumns,
 }
 
-/// Refuses a file for its rivals, or adds a note for each. `options` are the user's own flags.
+/// Refuses a file for its rivals, or adds a finding for each. `options` are the user's own flags.
 pub(super) fn check(
     header: &SheetHeader<'_>,
     options: &MappingArgs,
     sheet: SheetKind,
-    notes: &mut Vec<String>,
+    notes: &mut Notes,
 ) -> Result<(), Vec<SheetError>> {
     let field = sheet.quantity();
     let columns = header.position("item").zip(QuantityColumns::named(header, field));
@@ -123,7 +124,7 @@ pub(super) fn check(
         if is_refused {
             errors.push(finding);
         } else {
-            notes.push(finding.to_string());
+            notes.push(FindingKind::Columns.note(finding.to_string()));
         }
     }
     for &at in search.quantity.subtracted.iter().filter(|_| is_delivery) {

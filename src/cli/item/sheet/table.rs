@@ -10,6 +10,7 @@ use super::header::SheetHeader;
 use super::quotes::StrayQuotes;
 use super::{CsvRecord, ERRORS_MAX, ROWS_MAX, Sheet, SheetError, is_named, read_sheet};
 use crate::CliError;
+use crate::item::findings::{AcceptedFindings, Notes};
 use crate::output::Console;
 use crate::output::format::listed;
 
@@ -38,7 +39,8 @@ pub(crate) fn read_table<T>(
     console: Console,
     mut convert: impl FnMut(&TableRow<'_>) -> Result<T, SheetError>,
 ) -> Result<Sheet<T>, CliError> {
-    read_sheet(file, format.effect_of_errors, console, |text, notes| {
+    let accepted = AcceptedFindings::default();
+    read_sheet(file, format.effect_of_errors, &accepted, console, |text, notes| {
         let header = format.header(text, notes)?;
         let rows = read_rows(&header, notes, |row, errors| {
             convert(row).map_err(|error| errors.push(error)).ok()
@@ -54,7 +56,7 @@ pub(crate) fn read_table<T>(
 /// Every mistake in the order of the rows, up to [`ERRORS_MAX`].
 pub(super) fn read_rows<T>(
     header: &SheetHeader<'_>,
-    notes: &mut Vec<String>,
+    notes: &mut Notes,
     mut convert: impl FnMut(&TableRow<'_>, &mut Vec<SheetError>) -> Option<T>,
 ) -> Result<Vec<T>, Vec<SheetError>> {
     let mut rows = Vec::new();
@@ -81,11 +83,7 @@ pub(super) fn read_rows<T>(
 
 impl TableFormat {
     /// Finds the first row that has all the required columns.
-    fn header<'a>(
-        &self,
-        text: &'a str,
-        notes: &mut Vec<String>,
-    ) -> Result<SheetHeader<'a>, SheetError> {
+    fn header<'a>(&self, text: &'a str, notes: &mut Notes) -> Result<SheetHeader<'a>, SheetError> {
         let found = SheetHeader::find(text, |record| {
             self.required.iter().all(|name| record.position(name).is_some())
         });

@@ -1,7 +1,7 @@
 //! Finds the columns of any shop's file that seem to say whether a product is for sale.
 //!
 //! Such a column has a telling header, or mostly telling values. This is a guess, so it changes no
-//! quantity: it only leads to a note, or to a suggested `--zero-if`.
+//! quantity: it only leads to a finding, a note, or to a suggested `--zero-if`.
 
 mod vocabulary;
 
@@ -11,6 +11,7 @@ use super::families::Families;
 use super::header::SheetHeader;
 use super::quantity::CURRENT_PREFIX;
 use super::{CsvRecord, letters};
+use crate::item::findings::{FindingKind, Note};
 use crate::output::format::{counted, listed};
 use vocabulary::{StatusHeader, StatusMeaning};
 
@@ -104,7 +105,7 @@ impl StatusColumns {
     }
 
     /// Returns a note for each column that may keep a recorded row off sale in the shop.
-    pub(super) fn notes(&self, header: &SheetHeader<'_>) -> Vec<String> {
+    pub(super) fn notes(&self, header: &SheetHeader<'_>) -> Vec<Note> {
         self.0.iter().filter_map(|column| column.note(header)).collect()
     }
 }
@@ -176,7 +177,7 @@ impl StatusColumn {
         self.values.iter().filter(|value| value.meaning == meaning && value.rows > 0).collect()
     }
 
-    fn note(&self, header: &SheetHeader<'_>) -> Option<String> {
+    fn note(&self, header: &SheetHeader<'_>) -> Option<Note> {
         let flag = |value: &&StatusValue| conditions::flag(header, self.at, &value.text);
         let off_sale = self.recorded(StatusMeaning::OffSale);
         let mut named = self.recorded(StatusMeaning::Unknown);
@@ -195,12 +196,13 @@ impl StatusColumn {
             let flags = Vec::from_iter(off_sale.iter().map(flag)).join(" ");
             format!("To keep such rows off sale, add {flags}")
         };
-        Some(format!(
+        let text = format!(
             "column {} ({}) looks like a status, but units go on sale with {}. {advice}",
             letters(self.at),
             excerpt(header.record.cell(self.at)),
             listed(off_sale.iter().chain(&named).map(|value| value.describe()))
-        ))
+        );
+        Some(Note { kind: (!off_sale.is_empty()).then_some(FindingKind::OffSale), text })
     }
 }
 
