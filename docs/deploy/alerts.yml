@@ -45,7 +45,7 @@ groups:
         expr: holdfast_lost_writes == 1
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} runs on an old copy of its data, and must be replaced.
+          summary: Node {{ $labels.instance }} has lost data, and must be replaced.
           runbook_url: docs/reference/alerts.md#node-lost-writes
 
       # An isolated node reports a lost quorum while the others sell, so that reason counts only
@@ -66,20 +66,27 @@ groups:
       # The symptom, whatever its cause: more calls fail than placements get a verdict, or an entry
       # is stuck. A refusal is a verdict. A pause counts only if every node has seen one, because an
       # isolated node refuses while the others sell. `for` exceeds the window, so that one failover
-      # does not fire. If the window has fewer than two samples, the last two count.
+      # does not fire. If the window has fewer than two samples, the last two count, unless the
+      # node's latest scrape has failed: a dead node would repeat its last rate for minutes.
       - alert: HoldfastSalesFailing
         expr: |
           sum by (job, shard) (
-            (rate(holdfast_unknown_outcomes_total[40s]) or irate(holdfast_unknown_outcomes_total[150s]))
-            + (rate(holdfast_shed_total[40s]) or irate(holdfast_shed_total[150s]))
+            (rate(holdfast_unknown_outcomes_total[40s])
+              or irate(holdfast_unknown_outcomes_total[150s]) and holdfast_unknown_outcomes_total)
+            + (rate(holdfast_shed_total[40s])
+              or irate(holdfast_shed_total[150s]) and holdfast_shed_total)
           ) + sum by (job, shard) (
-            (rate(holdfast_paused_refusals_total[40s]) or irate(holdfast_paused_refusals_total[150s]))
+            (rate(holdfast_paused_refusals_total[40s])
+              or irate(holdfast_paused_refusals_total[150s]) and holdfast_paused_refusals_total)
           ) * min by (job, shard) (
             max by (job, instance, shard) (max_over_time(holdfast_shard_paused[40s]) or holdfast_shard_paused)
           ) > sum by (job, shard) (
-            (rate(holdfast_grants_total[40s]) or irate(holdfast_grants_total[150s]))
-            + (rate(holdfast_replays_total[40s]) or irate(holdfast_replays_total[150s]))
-            + sum without (reason) (rate(holdfast_refusals_total[40s]) or irate(holdfast_refusals_total[150s]))
+            (rate(holdfast_grants_total[40s])
+              or irate(holdfast_grants_total[150s]) and holdfast_grants_total)
+            + (rate(holdfast_replays_total[40s])
+              or irate(holdfast_replays_total[150s]) and holdfast_replays_total)
+            + sum without (reason) (rate(holdfast_refusals_total[40s])
+              or irate(holdfast_refusals_total[150s]) and holdfast_refusals_total)
           )
           or max by (job, shard) (holdfast_shard_commit_wait_seconds) > 10
         for: 1m
@@ -110,10 +117,12 @@ groups:
         expr: |
           holdfast_disk_free_bytes < 2^30
           or predict_linear(holdfast_disk_free_bytes[1h], 4 * 3600) < 0
+          or holdfast_disk_free_inodes < 10000
+          or predict_linear(holdfast_disk_free_inodes[1h], 4 * 3600) < 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} has less than 1 GiB or four hours of disk space.
+          summary: Node {{ $labels.instance }} is running out of disk space or inodes.
           runbook_url: docs/reference/alerts.md#disk-filling
 
       - alert: HoldfastDiskFull
@@ -140,6 +149,19 @@ groups:
         annotations:
           summary: The clock of {{ $labels.instance }} disagrees with the majority.
           runbook_url: docs/reference/alerts.md#clock-wrong
+
+      # As in `holdfast status`: a leader corrects the calendar within the allowed offset. An error
+      # of ledger time alone shifts no sale and needs no operator.
+      - alert: HoldfastLedgerTimeWrong
+        expr: |
+          max by (job) (
+            abs(holdfast_calendar_error_seconds) > 2 * holdfast_clock_offset_allowed_seconds
+          )
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The time of {{ $labels.job }} is {{ $value | humanizeDuration }} from its clocks.
+          runbook_url: docs/reference/alerts.md#ledger-time-wrong
 
       # A replica can rebuild itself between two scrapes, which only the counter records.
       - alert: HoldfastReplicasDiffer

@@ -155,7 +155,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: a}
             exp_annotations:
-              summary: Node a runs on an old copy of its data, and must be replaced.
+              summary: Node a has lost data, and must be replaced.
               runbook_url: docs/reference/alerts.md#node-lost-writes
 
   - name: the best-connected node decides the tolerance
@@ -209,6 +209,12 @@ tests:
         values: 20000000000-100000000x30
       - series: holdfast_disk_free_bytes{job="holdfast",instance="c"}
         values: 20000000000-1000000x30
+      - series: holdfast_disk_free_inodes{job="holdfast",instance="c"}
+        values: 1000000-100x30
+      - series: holdfast_disk_free_inodes{job="holdfast",instance="d"}
+        values: 9000x30
+      - series: holdfast_disk_free_inodes{job="holdfast",instance="e"}
+        values: 1000000-10000x30
     alert_rule_test:
       - {alertname: HoldfastDiskFilling, eval_time: 14m, exp_alerts: []}
       - alertname: HoldfastDiskFilling
@@ -216,11 +222,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: Node a has less than 1 GiB or four hours of disk space.
+              summary: Node a is running out of disk space or inodes.
               runbook_url: docs/reference/alerts.md#disk-filling
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: Node b has less than 1 GiB or four hours of disk space.
+              summary: Node b is running out of disk space or inodes.
+              runbook_url: docs/reference/alerts.md#disk-filling
+          - exp_labels: {severity: warning, job: holdfast, instance: d}
+            exp_annotations:
+              summary: Node d is running out of disk space or inodes.
+              runbook_url: docs/reference/alerts.md#disk-filling
+          - exp_labels: {severity: warning, job: holdfast, instance: e}
+            exp_annotations:
+              summary: Node e is running out of disk space or inodes.
               runbook_url: docs/reference/alerts.md#disk-filling
 
   - name: lasting use of memory fires, and a peak or a larger machine does not
@@ -284,6 +298,30 @@ tests:
               summary: The clock of a disagrees with the majority.
               runbook_url: docs/reference/alerts.md#clock-wrong
       - {alertname: HoldfastClockWrong, eval_time: 3m, exp_alerts: []}
+
+  - name: a wrong calendar fires through a change of leader, and wrong ledger time alone does not
+    interval: 1m
+    input_series:
+      - series: holdfast_calendar_error_seconds{job="holdfast",instance="a"}
+        values: -28800 -28800 0x5
+      - series: holdfast_calendar_error_seconds{job="holdfast",instance="b"}
+        values: 0 0 -28800 4x4
+      - series: holdfast_ledger_time_error_seconds{job="holdfast",instance="b"}
+        values: 0 0 -28800x5
+      - series: holdfast_clock_offset_allowed_seconds{job="holdfast",instance="a"}
+        values: 2x7
+      - series: holdfast_clock_offset_allowed_seconds{job="holdfast",instance="b"}
+        values: 2x7
+    alert_rule_test:
+      - {alertname: HoldfastLedgerTimeWrong, eval_time: 1m, exp_alerts: []}
+      - alertname: HoldfastLedgerTimeWrong
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: The time of holdfast is 8h 0m 0s from its clocks.
+              runbook_url: docs/reference/alerts.md#ledger-time-wrong
+      - {alertname: HoldfastLedgerTimeWrong, eval_time: 6m, exp_alerts: []}
 
   - name: a repaired replica fires for an hour
     interval: 1m
@@ -744,6 +782,82 @@ tests:
       - {alertname: HoldfastSalesFailing, eval_time: 3m, exp_alerts: []}
       - alertname: HoldfastSalesFailing
         eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: "0"}
+            exp_annotations:
+              summary: Most calls to shard 0 fail, or its entries do not commit.
+              runbook_url: docs/reference/alerts.md#sales-failing
+
+  - name: the last scrape of a dead leader does not page while its successor sells
+    interval: 15s
+    input_series:
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="quorum-lost"}
+        values: 0x8 stale
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="0"}
+        values: 0x7 900 stale
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8 stale
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8 stale
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="0"}
+        values: 0+100x7 700 stale
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8 stale
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="0",reason="sold-out"}
+        values: 0x8 stale
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="0",reason="quorum-lost"}
+        values: 0x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_grants_total{job="holdfast",instance="b",shard="0"}
+        values: 0x8 100+100x15
+      - series: holdfast_replays_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_refusals_total{job="holdfast",instance="b",shard="0",reason="sold-out"}
+        values: 0x24
+    alert_rule_test:
+      - {alertname: HoldfastSalesFailing, eval_time: 3m, exp_alerts: []}
+      - {alertname: HoldfastSalesFailing, eval_time: 4m, exp_alerts: []}
+
+  - name: the last sales of a dead leader do not hide the failures of its successor
+    interval: 1m
+    input_series:
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="quorum-lost"}
+        values: 0x2 stale
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="0"}
+        values: 0x2 stale
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="0"}
+        values: 0x2 stale
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="0"}
+        values: 0x2 stale
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="0"}
+        values: 0+9000x2 stale
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="0"}
+        values: 0x2 stale
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="0",reason="sold-out"}
+        values: 0x2 stale
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="0",reason="quorum-lost"}
+        values: 0x5
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="b",shard="0"}
+        values: 0x2 400+400x2
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="b",shard="0"}
+        values: 0x5
+      - series: holdfast_shed_total{job="holdfast",instance="b",shard="0"}
+        values: 0x5
+      - series: holdfast_grants_total{job="holdfast",instance="b",shard="0"}
+        values: 0x5
+      - series: holdfast_replays_total{job="holdfast",instance="b",shard="0"}
+        values: 0x5
+      - series: holdfast_refusals_total{job="holdfast",instance="b",shard="0",reason="sold-out"}
+        values: 0x5
+    alert_rule_test:
+      - {alertname: HoldfastSalesFailing, eval_time: 3m, exp_alerts: []}
+      - alertname: HoldfastSalesFailing
+        eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, shard: "0"}
             exp_annotations:
