@@ -1,5 +1,7 @@
 //! Tokens, tenants and their limits on real nodes. The slow cases are in `drills/access.rs`.
 
+mod exposure;
+mod files;
 mod limits;
 mod open;
 mod probes;

@@ -21,8 +21,8 @@ async fn pause(fleet: &Fleet, host: &str, header: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
-    let mut fleet = Fleet::prepare(Plan::new(1, 1));
+async fn insecure_node_on_a_public_address_warns_and_answers_every_name() {
+    let mut fleet = Fleet::prepare(Plan::new(1, 1).set("access.insecure", "on"));
     fleet.listen_publicly(1);
     fleet.unite().await;
     fleet.put_units("ticket", 5).await;
@@ -39,6 +39,26 @@ async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
     run(&fleet, "item resume ticket");
     assert!(run(&fleet, "status").stdout.contains("requires no token"));
     assert_eq!(fleet.metrics(1).await.sum("holdfast_access_open_on_public_address", &[]), 1.0);
+}
+
+#[tokio::test]
+async fn open_node_on_the_loopback_answers_only_its_own_names() {
+    let mut fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("ticket", 5).await;
+    let anonymous = "Accept: */*";
+    for (host, status) in [("localhost:7101", 200), ("[::1]", 200), ("rebound.example", 421)] {
+        assert_eq!(pause(&fleet, host, anonymous).await, status, "{host}");
+    }
+    let token = token(&fleet, Some("default"), &["configure"]).await;
+    let with_token = format!("Authorization: Bearer {token}");
+    assert_eq!(pause(&fleet, "proxy.example", &with_token).await, 200);
+
+    fleet.kill(1);
+    fleet.set_on(1, "http.advertise", "own.localhost:7101");
+    fleet.start_node(1);
+    fleet.wait_ready().await;
+    assert_eq!(pause(&fleet, "own.localhost", anonymous).await, 200);
+    assert_eq!(pause(&fleet, "other.localhost", anonymous).await, 421);
 }
 
 #[tokio::test]
@@ -98,7 +118,7 @@ async fn open_cluster_changes_over_and_back() {
 
     // This request begins while the cluster is open, and would open it again.
     let mut slow = fleet.caller(1);
-    let head = "PUT /admin/v1/access HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";
+    let head = "PUT /admin/v1/access HTTP/1.1\r\nHost: [::1]\r\nContent-Type: application/json\r\n";
     write(&mut slow, &format!("{head}Content-Length: 15\r\n\r\n")).await;
     set(operator.trim(), "required").gets(200, &fleet, 1).await;
     write(&mut slow, r#"{"mode":"open"}"#).await;

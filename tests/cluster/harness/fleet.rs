@@ -175,6 +175,15 @@ impl Fleet {
         self.set_on(id, "http.advertise", self.http(id));
     }
 
+    /// As [`Fleet::listen_publicly`], for the peer port.
+    pub(crate) fn listen_publicly_for_peers(&mut self, id: usize) {
+        let public =
+            TcpListener::bind("0.0.0.0:0").and_then(|it| it.local_addr()).expect("a free port");
+        self.places[id - 1].peer.set_port(public.port());
+        self.set_on(id, "peer.listen", public);
+        self.set_on(id, "peer.advertise", self.peer(id));
+    }
+
     /// Sets the build of one node, for its next start. That of node 1 also founds the cluster.
     pub(crate) fn binary_on(&mut self, id: usize, binary: PathBuf) {
         self.places[id - 1].binary = binary;

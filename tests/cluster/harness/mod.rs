@@ -44,7 +44,7 @@ pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
 pub(crate) use relay::Relay;
 pub(crate) use shop::{hold_path, place_line, place_path, verb_path};
 pub(crate) use sluice::{LinkFault, Sluices};
-pub(crate) use user::NOBODY;
+pub(crate) use user::{NOBODY, as_nobody};
 pub(crate) use view::{NodeView, ShardView};
 pub(crate) use wire::{Answer, Caller, Lost, Sent};
 pub(crate) use witness::Witness;

@@ -30,7 +30,7 @@ pub(super) fn hand_over(path: &Path) {
 }
 
 /// Wraps a command of the product so that root runs it as `nobody`, in the binary's folder.
-pub(super) fn as_nobody(inner: &Command) -> Command {
+pub(crate) fn as_nobody(inner: &Command) -> Command {
     let binary = Path::new(inner.get_program());
     let mut outer = Command::new("env");
     // The way to that folder may be closed to other users.
