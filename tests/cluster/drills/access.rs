@@ -48,7 +48,8 @@ async fn required_cluster_is_closed_while_founding_joining_restarting_and_recove
 
     fleet.kill_all(&[1, 2]);
     let (old, new) = (fleet.data_dir(1).display().to_string(), format!("{dir}/new"));
-    let made = fleet.recover(&[&old, "--to", &new, "--accept-loss", "--despite-majority"]);
+    let flags = ["--accept-loss", "--no-sales", "--yes", "--despite-majority"];
+    let made = fleet.recover(&[&[&old, "--to", &new], &flags[..]].concat());
     assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.set_on(1, "node.data_dir", new);
     fleet.start_node(1);

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::Build;
-use crate::backup::{exits, report_of, serve};
+use crate::backup::{exits, report_of, serve, writing_to};
 use crate::cart_rules::hall;
 use crate::harness::{Fleet, Plan, finish};
 use crate::sales::{place, post};
@@ -104,7 +104,7 @@ pub(super) async fn repeat_paid_orders() {
     }
     fs::write(fleet.dir().join("paid.csv"), file).expect("written");
     fleet.kill(1);
-    let report = report_of(&fleet, "restore backup --to new --accept-loss --sales paid.csv", 4);
+    let report = report_of(&fleet, &writing_to("new", "restore backup --sales paid.csv"), 4);
     assert_eq!(report["sales"]["unfit"], json!([]));
     serve(&mut fleet, 1, "new").await;
 

@@ -8,6 +8,7 @@ mod homes;
 pub(crate) mod migration;
 mod orders;
 mod rolling;
+mod securing;
 
 use std::fs;
 use std::path::PathBuf;
@@ -105,6 +106,12 @@ async fn released_and_todays_nodes_sell_together_through_upgrades_and_downgrades
 #[ignore = "needs the last released binary: run `make test-released`"]
 async fn both_builds_lead_hand_over_and_send_checkpoints_in_an_upgrade_under_load() {
     Box::pin(rolling::upgrade_under_load()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn open_cluster_of_the_release_is_upgraded_and_secured_while_it_sells() {
+    Box::pin(securing::secure_while_selling()).await;
 }
 
 #[tokio::test]
