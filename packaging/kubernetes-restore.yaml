@@ -41,6 +41,8 @@ spec:
             - --sales=/run/holdfast/restore/paid.csv
             - --to=/var/lib/holdfast
             - --accept-loss
+            # States that all nodes of the old cluster are gone for good.
+            - --yes
           envFrom:
             - secretRef: {name: holdfast-bucket}
           env:

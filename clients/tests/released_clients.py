@@ -59,6 +59,7 @@ def test_released_checkouts_get_one_verdict(binary, tmp_path, founding):
         next(phases)
         assert node.run("backup", "--to", "backup") == 0
         node.close()
-        assert node.run("restore", "backup", "--to=new", "--accept-loss", "--yes") in (0, 4)
+        flags = "--to=new", "--accept-loss", "--no-sales", "--yes"
+        assert node.run("restore", "backup", *flags) in (0, 4)
         node.serve("new")
         next(phases)

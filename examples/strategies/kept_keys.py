@@ -25,6 +25,7 @@ ITEMS = ["mug", "cap", "pen"]
 SETTLE_SECONDS = 3
 # Their pages exceed the cache of 32 MiB.
 LONG_ORDERS = 100_000
+ANY_TOTAL = "--accept=barcodes"
 SETTINGS = [
     # The lines are forgotten before a checkpoint writes them, which saves time.
     "checkpoint.interval_ms=3600000",
@@ -90,7 +91,7 @@ def main() -> None:
     orders = max(1, options.orders // BATCH) * BATCH
     with servers.cluster(options.dir, options.binary, *SETTINGS, shards=1, nodes=1) as cluster:
         for item in ITEMS:
-            cluster.call("item", "create", item, "--total", str(LONG_ORDERS + orders))
+            cluster.call("item", "create", item, f"--total={LONG_ORDERS + orders}", ANY_TOTAL)
         abandon(cluster, LONG_ORDERS, ITEMS[:1], width=128)
         first = memory_on(cluster, 2, LONG_ORDERS)
         abandon(cluster, orders, ITEMS)

@@ -74,7 +74,7 @@ class HoldfastSeller:
 
     def stock(self, units: int) -> None:
         self.item, self.units, self.granted = os.urandom(4).hex(), units, 0
-        self.call("item", "create", self.item, "--total", str(units))
+        self.call("item", "create", self.item, "--total", str(units), "--accept=barcodes")
 
     def leader(self) -> str:
         for node in self.call("node", "list")["nodes"]:

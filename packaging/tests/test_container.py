@@ -102,9 +102,18 @@ def container(tmp_path):
         yield container
 
 
+def test_node_without_a_certificate_does_not_start(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with started(tmp_path, ["serve"]) as container:
+        assert container.sandbox.wait(60) != 0
+    refusal = capfd.readouterr().err
+    assert "http.tls_cert" in refusal and "--insecure" in refusal
+
+
 def test_health_check_needs_only_the_probe_port(tmp_path: Path) -> None:
     # Nothing answers on port 7101, as during an overload.
-    serve = ["serve", "--set=http.listen=0.0.0.0:7102", "--set=log.ballast_bytes=0"]
+    serve = ["serve", "--insecure", "--set=http.listen=0.0.0.0:7102", "--set=log.ballast_bytes=0"]
     with started(tmp_path, serve) as container:
         wait_until(lambda: container.check_health().returncode == 0)
         os.kill(container.pid, signal.SIGSTOP)

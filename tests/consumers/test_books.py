@@ -61,7 +61,8 @@ def test_sale_lost_in_a_recovery_is_listed_as_unsettled(binary: Path, tmp_path: 
             client.return_units(kept, key="return")
             consume_page(db, client)
         http, peer = free_addresses(2)
-        run(binary, "recover", "old", "--to=new", "--accept-loss", "--yes", cwd=tmp_path)
+        flags = "--to=new", "--accept-loss", "--no-sales", "--yes"
+        run(binary, "recover", "old", *flags, cwd=tmp_path)
         with serve(binary, http, peer, "node.data_dir=new", cwd=tmp_path):
             consume_page(db, Client(f"http://{http}", timeout=60))
         assert list(db.execute("SELECT reference FROM unsettled")) == [("lost",)]

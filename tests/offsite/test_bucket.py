@@ -257,7 +257,8 @@ def test_follower_outlasts_refusals_unless_only_a_restart_can_renew_its_key(
     refusals = [error(403, "AccessDenied")] * 5
     with site.following():
         proxy.otherwise = expire
-        message = site.call(f"backup --to s3://{BUCKET}/expired --follow --every 1s", code=2)
+        follow = f"backup --to s3://{BUCKET}/expired --unencrypted --follow --every 1s"
+        message = site.call(follow, code=2)
         assert "start the job again" in message
         wait_until("five writes are refused", lambda: not refusals)
         site.sell_until_backed_up()
@@ -358,7 +359,7 @@ def test_wrong_key_is_named_and_a_changed_key_needs_both(site: Site) -> None:
     assert old[:16] in site.verify("-i new.key", code=1)
     assert "another key" in site.call(f"restore {site.url} -i new.key --closed --to copy", code=2)
     assert not (site.folder / "copy").exists()
-    assert "--encrypt-to" in site.call(f"backup --to {site.url}", code=2)
+    assert "--encrypt-to" in site.call(f"backup --to {site.url} --unencrypted", code=2)
     site.back_up()
     assert old[:16] in site.verify("-i new.key", code=1)
     assert site.verify("-i new.key -i backup.key")["bases"] == 2
@@ -401,8 +402,18 @@ def test_wrong_credential_is_named(site: Site, name: str) -> None:
     assert name in site.verify(code=1)
 
 
+def test_bucket_needs_a_key_or_the_choice_of_none(site: Site, proxy: FaultProxy) -> None:
+    for job in "", "--follow":
+        refusal = site.call(f"backup --to {site.url} {job}", code=2)
+        assert "--encrypt-to" in refusal and "--unencrypted" in refusal
+    assert "cannot be used with" in site.back_up("--unencrypted", code=2)
+    assert not proxy.actions
+    site.call(f"backup --to {site.url} --unencrypted")
+    assert site.verify("")["bases"] == 1
+
+
 def test_wrong_bucket_or_region_is_named(site: Site, proxy: FaultProxy) -> None:
-    assert "NoSuchBucket" in site.call("backup --to s3://misspelt/shop", code=2)
+    assert "NoSuchBucket" in site.call("backup --to s3://misspelt/shop --unencrypted", code=2)
     assert "NoSuchBucket" in site.call("restore s3://misspelt/shop --closed", code=2)
     proxy.faults["list"] = [error(301, "PermanentRedirect", {"x-amz-bucket-region": "eu-west-3"})]
     assert "AWS_REGION=eu-west-3" in site.back_up(code=2)
