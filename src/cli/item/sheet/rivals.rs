@@ -2,8 +2,8 @@
 //!
 //! A rival needs both a telling header and a row in which it makes a difference. A field that
 //! `--column` names has none. A delivery note with a rival is refused, because its columns are
-//! guessed. Other files have Holdfast's own headers and may accept it, unless a typed figure would be
-//! lost.
+//! guessed. Other files have Holdfast's own headers, so a rival is a finding, unless a typed figure
+//! would be lost.
 
 use std::collections::HashMap;
 
@@ -40,7 +40,7 @@ const QUANTITIES: &str = "qty quantity accepted actual delivered received counte
     despatched sent rcvd recd packed picked menge ist istmenge gezählt stück";
 /// Figures that are not the delivery's units.
 const OTHER_FIGURES: &str = "price cost value weight kg date at on by no nr number id name \
-    description text preis gewicht datum";
+    description text preis gewicht datum min minimum max maximum reorder";
 /// Settings of a shop, such as `Backorders enabled`.
 const SETTINGS: &str = "allow allowed enable enabled erlaubt";
 const ORDERED: &str = "ordered order bestell*";

@@ -75,7 +75,9 @@ impl StatusHeader {
         if has_word(name, OTHER_SUBJECTS) {
             return None;
         }
-        let is_negated = has_word(name, "not nicht pas niet");
+        // A remark negates nothing, as in Shopify's `Available (not editable)`.
+        let subject = name.split_once('(').map_or(name, |(subject, _)| subject);
+        let is_negated = has_word(subject, "not nicht pas niet");
         let is_shown = has_word(name, SHOWN);
         Some(if has_word(name, STATES) {
             StatusHeader::State
