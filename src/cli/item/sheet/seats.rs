@@ -8,12 +8,13 @@ use std::collections::HashMap;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::cells::{excerpt, is_digits};
 use super::header::SheetHeader;
 use super::mapping::ColumnFlag;
 use super::table::{TableRow, read_rows};
 use super::{CsvRecord, SheetError, parse_sheet};
 use crate::CliError;
-use crate::item::findings::AcceptedFindings;
+use crate::item::findings::{AcceptedFindings, Notes};
 use crate::output::Console;
 use crate::output::format::listed;
 
@@ -55,27 +56,23 @@ impl SeatColumns {
         let sheet =
             parse_sheet(bytes, "nothing was changed", &accepted, console, |text, notes| {
                 let header = self.header(text)?;
-                let ignored = listed(header.unread().map(|(_, cell)| super::cells::excerpt(cell)));
+                let ignored = listed(header.unread().map(|(_, cell)| excerpt(cell)));
                 if !ignored.is_empty() {
                     notes.push(format!("these columns are ignored: {ignored}"));
                 }
-                let seats = read_rows(&header, notes, |row, errors| {
-                    Seat::of(row).map_err(|error| errors.push(error)).ok()
-                })?;
-                Ok((seats, Vec::new()))
+                Ok((read_seats(&header, notes)?, Vec::new()))
             })?;
         let sections = grouped(sheet.rows, |seat| &seat.section).into_iter().map(section_of);
         Ok(json!({"sections": Vec::from_iter(sections)}))
     }
 
     fn header<'a>(&self, text: &'a str) -> Result<SheetHeader<'a>, SheetError> {
-        let position = |record: &CsvRecord<'_>, (field, usual): (&str, &[&str])| match self
-            .columns
-            .iter()
-            .find(|flag| flag.field == field)
-        {
-            Some(flag) => record.position(&flag.header),
-            None => usual.iter().find_map(|name| record.position(name)),
+        let position = |record: &CsvRecord<'_>, (field, usual): (&str, &[&str])| {
+            let flag = self.columns.iter().find(|flag| flag.field == field);
+            match flag {
+                Some(flag) => record.position(&flag.header),
+                None => usual.iter().find_map(|name| record.position(name)),
+            }
         };
         let found = SheetHeader::find(text, |record| {
             FIELDS[..2].iter().all(|field| position(record, *field).is_some())
@@ -91,6 +88,26 @@ impl SeatColumns {
     }
 }
 
+/// Reads at least one seat, and none twice.
+fn read_seats(header: &SheetHeader<'_>, notes: &mut Notes) -> Result<Vec<Seat>, Vec<SheetError>> {
+    let mut first_rows = HashMap::new();
+    let seats = read_rows(header, notes, |row, errors| {
+        let seat = Seat::of(row).map_err(|error| errors.push(error)).ok()?;
+        let id = [&seat.section, &seat.row, &seat.name].map(String::clone);
+        let first = *first_rows.entry(id).or_insert(row.number());
+        if first != row.number() {
+            errors.push(row.error("seat", &format!("is already in row {first}")));
+        }
+        Some(seat)
+    })?;
+    if seats.is_empty() {
+        return Err(
+            SheetError::new(None, "the file has no seats below its header".to_owned()).into()
+        );
+    }
+    Ok(seats)
+}
+
 impl Seat {
     fn of(row: &TableRow<'_>) -> Result<Seat, SheetError> {
         let text = |field| row.text(field).unwrap_or_default().to_owned();
@@ -104,7 +121,7 @@ impl Seat {
             return Err(row.error(field, &rule));
         }
         let name = text("seat");
-        let number = name.parse().ok().filter(|_| super::cells::is_digits(&name));
+        let number = name.parse().ok().filter(|_| is_digits(&name));
         Ok(Seat {
             section: text("section"),
             row: text("row"),
@@ -174,7 +191,8 @@ fn runs(mut seats: &[Seat]) -> Vec<&[Seat]> {
 }
 
 fn row_of(run: &[Seat], rank: usize) -> Value {
-    let (first, last) = (&run[0], &run[run.len() - 1]);
+    let first = &run[0];
+    let last = &run[run.len() - 1];
     let mut row = json!({"rank": rank});
     if run.iter().all(|seat| seat.number.is_some_and(|number| number.to_string() == seat.name)) {
         row["numbers"] = json!([first.number, last.number]);
