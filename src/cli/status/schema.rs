@@ -18,14 +18,12 @@ pub(super) fn finding(cluster: &NodeView, views: &[NodeView]) -> Option<StatusAl
     }
     let what = format!("the cluster has schema version {active}, and the newest is {newest}");
     let why = "the rules of the newer version do not protect its sales yet";
-    let older = members().filter(|view| view.newest_schema() <= active).map(|view| view.node);
+    let older = members().filter(|view| view.newest_schema() < newest).map(|view| view.node);
     let older = listed(older);
     if !older.is_empty() {
-        let act = format!(
-            "node {older} has an older build, or sets node.schema_max. Once none does: holdfast \
-             cluster upgrade"
-        );
-        return Some(as_note(warning(&what, why, &act)));
+        let why = format!("{why}: node {older} has an older build, or sets node.schema_max");
+        let act = "once all nodes read the newest version: holdfast cluster upgrade";
+        return Some(as_note(warning(&what, &why, act)));
     }
     let waited_ms = members().map(|view| view.upgradable_for_ms.unwrap_or(0)).min().unwrap_or(0);
     if waited_ms < TRIAL_MS {
@@ -60,6 +58,7 @@ mod tests {
         };
         assert_eq!(fails(node(newest, newest, 0)), None);
         assert_eq!(fails(node(newest - 1, newest - 1, TRIAL_MS)), Some(false));
+        assert_eq!(fails(node(newest - 2, newest - 1, TRIAL_MS)), Some(false));
         assert_eq!(fails(node(newest - 1, newest, TRIAL_MS - 1)), Some(false));
         assert_eq!(fails(node(newest - 1, newest, TRIAL_MS)), Some(true));
     }
