@@ -32,7 +32,7 @@ fn collapse_shows_its_plan_brings_the_stock_home_and_can_be_repeated() {
             assert!(plan.contains(part), "{part}: {plan}");
         }
         assert_eq!(run(url, "item get x", 0)["collapsed"], Value::Null);
-        for line in ["item collapse x", "item collapse x", "item layout x"] {
+        for line in ["item collapse x --yes", "item collapse x", "item layout x"] {
             let buckets = &run(url, line, 0)["buckets"];
             let shown = [0, 1].map(|at| json!([buckets[at]["available"], buckets[at]["dormant"]]));
             assert_eq!(shown, [json!([38, null]), json!([0, true])], "{line}");
@@ -76,7 +76,7 @@ fn collapsed_item_is_imported_exported_and_counted_like_any_other() {
         assert!(import(url, &[], file, 0)["notes"].to_string().contains("item collapse"));
         (0..6).for_each(|_| ship(url, "x", 1));
         assert!(stderr(url, "item export --count", 0).contains("item collapse"));
-        run(url, "item collapse x", 0);
+        run(url, "item collapse x --yes", 0);
         for file in [file, "item,total,buckets\nx,40,1", &export(url, "comma")] {
             assert_eq!(import(url, &[], file, 0)["unchanged"], 1, "{file}");
         }
@@ -92,7 +92,7 @@ fn edit_change_and_exchange_keep_the_buyers_region() {
     with_node(|url| {
         run(url, &format!("{CREATE} --limit-per-buyer 2 --limit-per-region"), 0);
         run(url, "item create sock --total 9", 0);
-        run(url, "item collapse x", 0);
+        run(url, "item collapse x --yes", 0);
         run(url, "order place --buyer ann --reference o --region us --line x=1", 0);
         let edited = run(url, "order edit o --line x=2 --line sock=1", 0);
         assert_eq!([0, 1].map(|at| &edited["lines"][at]["region"]), ["us", "default"]);
@@ -181,14 +181,14 @@ fn collapse_succeeds_only_once_all_shards_know_and_the_stock_is_home() {
         let no_holds = || answer(200, r#"{"holds": []}"#);
         let plan = [layout(0, 9), answer(200, &item), no_holds(), no_holds()];
         let node = Scripted::start(plan.into_iter().chain(steps).collect());
-        (stderr(&node.url(), &format!("item collapse x {flags}"), code), node.got().len())
+        (stderr(&node.url(), &format!("item collapse x --yes{flags}"), code), node.got().len())
     };
     let election = || problem(503, "not-serving");
     let mut steps = vec![Step::Break, answer(202, &item), election(), answer(200, &item)];
     steps.extend([layout(0, 9), election(), layout(9, 0), layout(0, 0)]);
-    assert_eq!(collapse(steps, "--yes", 0).1, 12);
+    assert_eq!(collapse(steps, "", 0).1, 12);
     let lagging = (0..99).map(|_| answer(202, &item)).collect();
-    assert!(collapse(lagging, "--timeout-ms 1500", 3).0.contains("has not reached all"));
+    assert!(collapse(lagging, " --timeout-ms 1500", 3).0.contains("has not reached all"));
     let stuck = [answer(200, &item)].into_iter().chain((0..99).map(|_| layout(4, 0))).collect();
-    assert!(collapse(stuck, "--timeout-ms 1500", 3).0.contains("still lacks 4"));
+    assert!(collapse(stuck, " --timeout-ms 1500", 3).0.contains("still lacks 4"));
 }

@@ -3,7 +3,7 @@
 use holdfast::client::{Client, ClientConfig, ItemDelta, JointAdjustment};
 use serde_json::json;
 
-use crate::import::{import, notes};
+use crate::import::{import, import_despite, notes};
 use crate::scripted::{self, Scripted};
 use crate::stock::{sell, text};
 use crate::with_ledger::{json as run, shop};
@@ -115,7 +115,7 @@ fn node_that_cannot_search_by_reason_is_read_beyond_the_date_of_the_note() {
 #[test]
 fn doubtful_note_adds_nothing() {
     let url = empty_shelves();
-    run(&url, "item create full --total 9007199254740991", 0);
+    run(&url, "item create full --total 9007199254740991 --accept barcodes", 0);
     let long = String::from_iter((0..251).map(|at| format!("sku{at},1\n")));
     for (note, code, words) in [
         ("item,qty\nmug,1\nMug,1\n", 1, "row 3"),
@@ -177,8 +177,7 @@ fn column_that_could_change_a_row_needs_a_flag() {
         assert!(receive(&url, note, "1 --skip-invalid", 2).contains(flags), "{note}");
         assert!(receive(&url, note, &format!("1 --dry-run {flags}"), 0).contains(result), "{note}");
     }
-    let unusual =
-        receive(&url, "SKU,Stk,Backorder\nmug,9,4", "1 --dry-run --column quantity=Stk", 0);
+    let unusual = receive(&url, "SKU,Stk,Backorder\nmug,9,4", "1 --column quantity=Stk", 2);
     assert!(unusual.contains("--subtract Backorder"), "{unusual}");
     assert_eq!(totals(&url), [0, 0]);
     for note in [
@@ -199,7 +198,8 @@ fn lists_and_counts_name_the_flag_for_a_second_column() {
         import(&url, &[flag, "--prefer", "Counted"], file, 0);
     }
     assert_eq!(totals(&url), [7, 4]);
-    let noted = notes(&import(&url, &[], "item,SKU,total,Backorder\nJug,j1,10,4", 0));
+    let noted =
+        notes(&import_despite(&url, "columns", &[], "item,SKU,total,Backorder\nJug,j1,10,4"));
     assert!(noted.contains("item=SKU") && noted.contains("--subtract Backorder"), "{noted}");
 }
 

@@ -39,7 +39,7 @@ fn ending_an_item_names_its_bundles_and_unshipped_orders() {
         assert!(closed.contains(part), "{part}: {closed}");
     }
     assert!(!closed.contains("other") && !closed.contains(&shipped), "{closed}");
-    let affects = &run(&url, "item delete mug --erase-sales", 0)["affects"];
+    let affects = &run(&url, "item delete mug --erase-sales --yes", 0)["affects"];
     assert_eq!((&affects["bundles"], &affects["unshipped"]), (&json!(["gift"]), &json!(2)));
     let orders = json!([{"id": open, "unshipped": 2, "buyer": "ann", "reference": "o-7"}]);
     assert_eq!((&affects["unshipped_orders"], &affects["unchecked"]), (&orders, &json!([])));
@@ -52,15 +52,15 @@ fn ending_an_item_names_its_holds_and_waits() {
     run(&url, "item create x --total 1 --limit-per-buyer 1 --waiting", 0);
     run(&url, "hold place x --buyer ann", 0);
     run(&url, "hold place x --buyer bob --wait 1h", 0);
-    assert!(stderr(&url, "item delete x", 1).contains("1 held unit. Open holds prevent"));
-    assert!(stderr(&url, "item close x", 0).contains("1 waiting hold. All waits expire"));
+    assert!(stderr(&url, "item delete x --yes", 1).contains("1 held unit. Open holds prevent"));
+    assert!(stderr(&url, "item close x --yes", 0).contains("1 waiting hold. All waits expire"));
 }
 
 #[test]
 fn survey_that_fails_is_reported_and_does_not_prevent_closing() {
     let mut steps = Vec::from_iter((0..5).map(|_| problem(501, "not-implemented")));
     steps.push(answer(200, r#"{"item":"x","state":"closed"}"#));
-    let closed = run(&Scripted::start(steps).url(), "item close x", 0);
+    let closed = run(&Scripted::start(steps).url(), "item close x --yes", 0);
     assert_eq!(closed["affects"]["unchecked"], json!(["stock", "rules", "bundles", "orders"]));
 }
 

@@ -2,13 +2,19 @@
 
 use serde_json::{Value, json};
 
+use crate::shop_files::cause;
 use crate::with_ledger::{holdfast, json as run, shop};
 
 /// Applies a hall file to `hall`, expects an exit code, and returns the output.
 fn apply(url: &str, content: impl ToString, code: i32) -> Value {
+    apply_with(url, content, &[], code)
+}
+
+pub(crate) fn apply_with(url: &str, content: impl ToString, flags: &[&str], code: i32) -> Value {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, content.to_string()).expect("it is written");
-    run(url, &format!("item sections hall --file {}", file.path().display()), code)
+    let line = format!("item sections hall --file {} {}", file.path().display(), flags.join(" "));
+    run(url, line.trim_end(), code)
 }
 
 /// Serves an item `hall` with the section `old`.
@@ -80,14 +86,53 @@ fn section_is_changed_under_either_spelling_of_its_name() {
     assert_eq!(apply(&url, json!([loge]), 0)["sections"][1]["category"], "gold");
 }
 
+/// Checks that a file adds nothing unless twins are accepted. Returns the only objection.
+fn apply_twin(url: &str, content: &Value) -> String {
+    let before = run(url, "item sections hall", 0);
+    let refusal = apply(url, content, 2);
+    assert_eq!(refusal["errors"].as_array().map(Vec::len), Some(1), "{refusal}");
+    assert!(cause(&refusal).ends_with("add --accept twins"), "{refusal}");
+    assert_eq!(run(url, "item sections hall", 0), before);
+    apply_with(url, content, &["--accept", "twins"], 0);
+    apply(url, content, 0);
+    cause(&refusal).to_owned()
+}
+
 #[test]
-fn new_section_that_looks_like_an_existing_one_gets_a_note() {
-    let (url, file) = (hall(), tempfile::NamedTempFile::new().expect("a file"));
+fn new_section_that_looks_like_an_existing_one_is_not_created_unasked() {
+    let url = hall();
     let sections = ["old", "Old", "new"].map(|name| section(name, json!({"numbers": [1, 4]})));
-    std::fs::write(&file, json!(sections).to_string()).expect("it is written");
-    let output = holdfast(&url, &format!("item sections hall --file {}", file.path().display()));
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert!(text.matches("note:").count() == 1 && text.contains("unit block hall Old"), "{text}");
+    let objection = apply_twin(&url, &json!(sections));
+    assert!(objection.contains(r#""Old" only looks like "old""#), "{objection}");
+    assert_eq!(run(&url, "item get hall", 0)["total"], 12);
+}
+
+/// The hall of 6 had 10 seats, and A.1 sold twice.
+#[test]
+fn renamed_section_is_not_created_unasked() {
+    let row = |last: u32| json!({"row": "A", "numbers": [1, last]});
+    let balcony = section("balcony", row(2));
+    for renamed in [
+        json!([section("orchestra", row(4)), balcony]),
+        json!([section("orchestra", row(5)), balcony]),
+        json!([section("orchestra", row(4))]),
+    ] {
+        let url = shop();
+        run(&url, "item create hall --total 0", 0);
+        apply(&url, json!([section("stalls", row(4)), balcony]), 0);
+        let objection = apply_twin(&url, &renamed);
+        assert!(objection.contains(r#""orchestra" has seats of "stalls""#), "{objection}");
+    }
+}
+
+#[test]
+fn further_section_needs_no_flag() {
+    let url = hall();
+    let seats = |name: &str, last: u32| section(name, json!({"numbers": [1, last]}));
+    apply(&url, json!([seats("old", 4), seats("same size", 4)]), 0);
+    apply(&url, json!([seats("box 1", 2)]), 0);
+    apply(&url, json!([seats("box 2", 2)]), 0);
+    assert_eq!(run(&url, "item get hall", 0)["total"], 12);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::scripted::{self, Scripted, problem};
+use crate::shop_files::cause;
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
 /// Imports from stdin, expects an exit code, and returns the report.
@@ -24,6 +25,17 @@ pub(crate) fn import(url: &str, flags: &[&str], file: impl AsRef<[u8]>, code: i3
     let file = String::from_utf8_lossy(file.as_ref());
     assert_eq!(output.status.code(), Some(code), "{file:.200}: {output:?}");
     serde_json::from_slice(&output.stdout).expect("stdout is one JSON object")
+}
+
+/// Checks that a finding of this kind stops an import before any write. Returns the report of the
+/// import that accepts it.
+#[track_caller]
+pub(crate) fn import_despite(url: &str, kind: &str, flags: &[&str], file: &str) -> Value {
+    let before = run(url, "item list", 0);
+    let refusal = import(url, flags, file, 2);
+    assert!(cause(&refusal).ends_with(&format!("add --accept {kind}")), "{file}: {refusal}");
+    assert_eq!(run(url, "item list", 0), before, "{file}");
+    import(url, &[flags, &["--accept", kind]].concat(), file, 0)
 }
 
 pub(crate) fn export(url: &str, delimiter: &str) -> String {
@@ -189,7 +201,7 @@ fn export_keeps_formulas_as_text_and_imports_as_itself() {
     for name in names {
         run(&url, &format!("item create {name} --total 5 --metadata a=b;=1"), 0);
     }
-    import(&copy, &[], export(&url, "comma"), 0);
+    import_despite(&copy, "twins", &[], &export(&url, "comma"));
     assert_eq!(run(&copy, "item export", 0), run(&url, "item export", 0));
     run(&url, "hold place =1+1 --quantity 2", 0);
     let text = export(&url, "comma");
@@ -236,30 +248,34 @@ fn total_that_is_money_is_refused() {
 }
 
 #[test]
-fn total_beside_prices_is_units_and_a_doubt_gets_a_note() {
+fn total_beside_prices_is_units_and_a_doubt_is_a_finding() {
     let url = shop();
-    for (at, (file, is_doubtful)) in [
-        ("item,cases,per case,total\n@,4,12,48", false),
-        ("item,cases,per case,total\n@,4.00,12.00,48.00", false),
-        ("item,total,price,value\n@,48,2.50,120.00", false),
-        ("item,total,price,reorder at\n@,48,12,4\n@a,50,12,4\n@b,9,2,4", false),
-        ("item,qty,price,total\n@,48,1.00,48.00", false),
-        ("item,price,total,available,held,sold\n@,12,48,44,0,4", false),
-        ("item,total,min qty,price\n@,48,1,48", false),
-        ("item,price,total\n@,12.00,48.00", true),
-        ("item,qty,total\n@,4,48", true),
+    for (at, (file, finding, is_doubtful)) in [
+        ("item,cases,per case,total\n@,4,12,48", Some("columns"), false),
+        ("item,cases,per case,total\n@,4.00,12.00,48.00", Some("columns"), false),
+        ("item,total,price,value\n@,48,2.50,120.00", None, false),
+        ("item,total,price,reorder at\n@,48,12,4\n@a,50,12,4\n@b,9,2,4", None, false),
+        ("item,qty,price,total\n@,48,1.00,48.00", None, false),
+        ("item,price,total,available,held,sold\n@,12,48,44,0,4", Some("figures"), false),
+        ("item,total,min qty,price\n@,48,1,48", None, false),
+        ("item,price,total\n@,12.00,48.00", Some("columns"), true),
+        ("item,qty,total\n@,4,48", Some("columns"), true),
     ]
     .into_iter()
     .enumerate()
     {
-        let report = import(&url, &[], file.replace('@', &format!("i{at}")), 0);
+        let file = file.replace('@', &format!("i{at}"));
+        let report = match finding {
+            Some(kind) => import_despite(&url, kind, &[], &file),
+            None => import(&url, &[], &file, 0),
+        };
         assert_eq!(notes(&report).contains("number of units"), is_doubtful, "{file}: {report}");
         assert_eq!(run(&url, &format!("item get i{at}"), 0)["total"], 48, "{file}");
     }
 }
 
 #[test]
-fn figures_that_disagree_get_a_note_and_later_sales_do_not() {
+fn figures_that_disagree_are_a_finding_and_later_sales_are_not() {
     let url = shop();
     run(&url, "item create x --total 10", 0);
     let exported = export(&url, "comma");
@@ -272,41 +288,43 @@ fn figures_that_disagree_get_a_note_and_later_sales_do_not() {
         ("item,total,available\nx,10,4", "has 4 available, which does not fit a total of 10"),
         ("item,available,held,sold,limit_per_buyer\nx,9,0,3,", "does not fit a total of 10"),
         ("item,total,sold\nx,10,11", "has 11 sold"),
-        ("item,total,available\nx,10,-2", "row 2, column C: \"-2\" is ignored"),
     ] {
-        let report = import(&url, &["--update"], file, 0);
+        let report = import_despite(&url, "figures", &["--update"], file);
         assert!(report["unchanged"] == 1 && notes(&report).contains(note), "{file}: {report}");
     }
+    let report = import(&url, &["--update"], "item,total,available\nx,10,-2", 0);
+    let note = "row 2, column C: \"-2\" is ignored";
+    assert!(report["unchanged"] == 1 && notes(&report).contains(note), "{report}");
 }
 
 #[test]
-fn sold_units_that_would_go_on_sale_get_a_note() {
+fn sold_units_that_would_go_on_sale_are_a_finding() {
     let (url, copy) = (shop(), shop());
     import(&url, &[], "item,total\nx,10\ny,5", 0);
     sell(&url, "x", 3);
     run(&url, "hold place x", 0);
     let exported = export(&url, "comma");
     assert_eq!(
-        notes(&import(&copy, &["--dry-run"], &exported, 0)),
+        notes(&import_despite(&copy, "figures", &["--dry-run"], &exported)),
         "row 2: \"x\" has 3 sold and 1 held, but a new item has no holds: all 10 units go on \
          sale. To sell only the rest, write a total of 6 with none sold or held"
     );
     run(&copy, "item create x --total 6", 0);
     let report = import(&copy, &[], &exported, 1);
     assert!(notes(&report).contains("has 3 sold, but the item has sold 0"), "{report}");
-    import(&copy, &["--update"], &exported, 0);
-    let again = import(&copy, &[], &exported, 0);
+    import_despite(&copy, "figures", &["--update", "--accept", "old-totals"], &exported);
+    let again = import_despite(&copy, "figures", &[], &exported);
     assert!(notes(&again).contains("has 3 sold, but the item has sold 0"), "{again}");
 }
 
 #[test]
-fn file_older_than_an_adjustment_gets_a_note() {
+fn file_older_than_an_adjustment_is_a_finding() {
     let url = shop();
     run(&url, "item create x --total 10", 0);
     let exported = export(&url, "comma");
     run(&url, "item adjust x --delta -6 --reason damaged", 0);
     run(&url, "item adjust x --delta 1 --reason found", 0);
-    let noted = |file: &str| notes(&import(&url, &["--update", "--dry-run"], file, 0));
+    let flags = ["--update", "--dry-run"];
     for (file, note) in [
         (&*exported, "(-6, \"damaged\"): its total of 10 adds 5 units"),
         ("item,total\nx,10", "(-6, \"damaged\"): its total of 10 adds 5 units"),
@@ -314,8 +332,10 @@ fn file_older_than_an_adjustment_gets_a_note() {
         ("item,total\nx,4", "(+1, \"found\"): its total of 4 removes 1 unit."),
         ("item,total,available\nx,20,20", "may be from an older export"),
     ] {
-        assert!(noted(file).contains(note), "{file}: {}", noted(file));
+        let noted = notes(&import_despite(&url, "old-totals", &flags, file));
+        assert!(noted.contains(note), "{file}: {noted}");
     }
+    let noted = |file: &str| notes(&import(&url, &flags, file, 0));
     assert_eq!(noted("item,total\nx,20"), "");
     assert!(!noted(&export(&url, "comma").replace(",5,5,", ",10,5,")).contains("older"));
 }
@@ -341,7 +361,7 @@ fn file_without_totals_changes_rules_and_creates_nothing() {
 }
 
 #[test]
-fn name_that_only_looks_like_another_gets_a_note() {
+fn name_that_only_looks_like_another_is_a_finding() {
     let alike = [
         ("Mug", "mug"),
         ("tour shirt", "tour\u{a0} shirt"),
@@ -373,16 +393,33 @@ fn name_that_only_looks_like_another_gets_a_note() {
     let (old, new): (Vec<_>, Vec<_>) = alike.into_iter().chain(distinct).unzip();
     let file = |names: &[&str]| format!("item,total\n{},1", names.join(",1\n"));
     assert_eq!(notes(&import(&url, &[], file(&old), 0)), "");
-    let noted = notes(&import(&url, &[], file(&new), 0));
+    let noted = notes(&import_despite(&url, "twins", &[], &file(&new)));
     assert_eq!(noted.lines().count(), alike.len(), "{noted}");
     for (note, (old, _)) in noted.lines().zip(alike) {
         assert!(note.contains(&format!("looks like the existing item {old:?}")), "{note}");
     }
     assert!(noted.contains("(U+0441 for U+0063)"), "{noted}");
     assert_eq!(notes(&import(&url, &[], file(&new), 0)), "");
-    let twins = notes(&import(&url, &[], file(&["hat", "HAT"]), 0));
+    let twins = notes(&import_despite(&url, "twins", &[], &file(&["hat", "HAT"])));
     assert!(
         twins.starts_with("row 3: \"HAT\" is a new name that only looks like row 2's"),
         "{twins}"
     );
+}
+
+#[test]
+fn time_with_a_space_before_its_zone_is_that_instant() {
+    for time in [
+        "2030-01-01 10:00:00 -0500",
+        "2030-01-01 16:00:00 +01:00",
+        "2030-01-01 15:00:00 UTC",
+        "2030-01-01T15:00:00Z",
+    ] {
+        let url = shop();
+        import(&url, &[], format!("item,total,opens_at\nx,1,{time}"), 0);
+        assert_eq!(run(&url, "item get x", 0)["sale"]["opens_at"], "2030-01-01T15:00:00.000Z");
+    }
+    for time in ["2030-01-01 10:00:00", "2030-01-01 10:00:00 CST"] {
+        import(&shop(), &[], format!("item,total,opens_at\nx,1,{time}"), 2);
+    }
 }

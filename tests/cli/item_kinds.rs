@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::count_sheet::ship;
-use crate::import::{export, import, notes};
+use crate::import::{export, import, import_despite, notes};
+use crate::shop_files::totals;
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
 /// Serves one item of each kind.
@@ -63,7 +64,7 @@ fn lists_show_why_a_total_is_not_on_the_shelf_or_not_for_sale() {
     let table = String::from_utf8(holdfast(&url, "item stock hall bundle").stdout).expect("UTF-8");
     assert!(table.contains("earmarked") && table.contains("plain"), "{table}");
     run(&url, "item pause plain", 0);
-    for (line, note) in [("item export", "paused or closed"), ("item export --count", "its parts")]
+    for (line, note) in [("item export", "holdfast_omitted"), ("item export --count", "its parts")]
     {
         assert!(String::from_utf8_lossy(&holdfast(&url, line).stderr).contains(note), "{line}");
     }
@@ -114,12 +115,51 @@ fn edit_whose_effect_depends_on_the_kind_gets_a_note() {
     for (item, column, note) in [
         ("shelf", "total", "takes its on_hand from 7 to 197"),
         ("bundle", "total", "its part \"plain\" allows 5"),
-        ("plain", "on_hand", "was never counted"),
     ] {
         let report = import(&url, &["--update"], edited(&url, item, column, "200"), 0);
         assert!(notes(&report).contains(note), "{report}");
     }
     assert_eq!(run(&url, "item get shelf", 0)["on_hand"], 197);
-    let elsewhere = import(&shop(), &["--dry-run"], edited(&url, "preorder", "total", "50"), 0);
+    let uncounted = edited(&url, "plain", "on_hand", "200");
+    let report = import_despite(&url, "figures", &["--update"], &uncounted);
+    assert!(notes(&report).contains("was never counted"), "{report}");
+    let preorder = edited(&url, "preorder", "total", "50");
+    let elsewhere = import_despite(&shop(), "figures", &["--dry-run"], &preorder);
     assert!(notes(&elsewhere).contains("0 on hand and an allowance of 50"), "{elsewhere}");
+}
+
+/// Closed items and bundles went freely on sale in the second shop.
+#[test]
+fn exported_item_arrives_elsewhere_as_it_was_or_not_at_all() {
+    let (url, copy) = (shop(), shop());
+    for line in [
+        "item create plain --total 10",
+        "item create bundle --total 100 --includes plain=2",
+        "item create closed --total 5",
+        "item close closed --yes",
+        "item create paused --total 5",
+        "item pause paused",
+        "item create queue --total 5 --limit-per-buyer 1 --waiting",
+        "item create regional --total 4 --region eu=2 --region us=2",
+        "item create seats --total 0",
+        "item sections seats --file examples/hall.json",
+    ] {
+        run(&url, line, 0);
+    }
+    let exported = export(&url, "comma");
+    for flags in [&["--dry-run"][..], &[]] {
+        let report = import(&copy, flags, &exported, 1);
+        assert_eq!([&report["created"], &report["refused"]], [1, 6], "{report}");
+        let lacking = ["parts", "closed", "paused", "waiting", "regions", "sections"];
+        for (row, lacking) in report["rows"].as_array().expect("a list").iter().zip(lacking) {
+            assert!(row["reason"].to_string().contains(&format!("({lacking})")), "{row}");
+        }
+    }
+    assert_eq!(totals(&copy), "plain=10");
+
+    run(&copy, "item create bundle --total 0 --includes plain=2", 0);
+    assert_eq!(import(&copy, &["--update"], &exported, 1)["updated"], 1);
+    assert_eq!(run(&copy, "item availability bundle", 0)["available"], 5);
+    import(&copy, &[], edited(&url, "closed", "holdfast_omitted", ""), 0);
+    assert_eq!(totals(&copy), "bundle=100 closed=5 plain=10");
 }

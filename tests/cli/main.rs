@@ -2,10 +2,12 @@
 
 mod client;
 mod collapse;
+mod confirmations;
 mod count_sheet;
 mod deliveries;
 mod dev;
 mod endings;
+mod findings;
 mod floors;
 mod gateways;
 mod hall;
@@ -25,7 +27,10 @@ mod regional_deliveries;
 mod resume;
 mod returns;
 mod sales;
+mod schema_status;
 mod scripted;
+mod seat_sheets;
+mod secrets;
 mod shop_advice;
 mod shop_files;
 mod shop_numbers;

@@ -34,20 +34,20 @@ fn finished(output: &Output) -> (Option<i32>, String) {
 }
 
 #[test]
-fn closing_an_item_asks_only_on_a_terminal() {
+fn closing_an_item_asks_on_a_terminal() {
     let shop_with_item = || {
         let url = shop();
         run(&url, "item create x --total 1", 0);
         url
     };
     let (code, text) = holdfast(&shop_with_item(), &["item", "close", "x"]);
-    assert!(code == Some(0) && !text.contains("[y/N]"), "{text}");
+    assert!(code == Some(2) && !text.contains("[y/N]"), "{text}");
     for (flag, typed, closes) in [
         ("", "\n", false),
         ("", "no\n", false),
         ("", "y\n", true),
         ("-y", "", true),
-        ("--json", "", true),
+        ("--json", "", false),
     ] {
         let url = shop_with_item();
         let (code, text) = match on_terminal(&url, &format!("item close x {flag}"), typed) {
@@ -56,14 +56,15 @@ fn closing_an_item_asks_only_on_a_terminal() {
             }
             ran => ran.expect("script runs"),
         };
-        assert_eq!(text.contains("holdfast item pause"), flag.is_empty(), "{text}");
+        assert_eq!(text.contains("holdfast item pause"), flag != "-y", "{text}");
+        assert_eq!(text.contains("[y/N]"), flag.is_empty(), "{text}");
         let is_closed = run(&url, "item get x", 0)["state"] == "closed";
         assert_eq!((code == Some(0), is_closed), (closes, closes), "{text}");
     }
 }
 
 #[test]
-fn deleting_sales_asks_only_on_a_terminal() {
+fn deleting_sales_asks_on_a_terminal() {
     let url = shop();
     let create = |item: &str, sold| {
         run(&url, &format!("item create {item} --total 100"), 0);
@@ -72,13 +73,13 @@ fn deleting_sales_asks_only_on_a_terminal() {
         }
     };
     create("script", 70);
-    assert_eq!(holdfast(&url, &["item", "delete", "script"]).0, Some(1));
-    assert_eq!(holdfast(&url, &["item", "delete", "script", "--erase-sales"]).0, Some(0));
+    assert_eq!(holdfast(&url, &["item", "delete", "script", "-y"]).0, Some(1));
+    assert_eq!(holdfast(&url, &["item", "delete", "script", "--erase-sales", "-y"]).0, Some(0));
     for (item, sold, flag, typed, deletes) in [
         ("a", 70, "", "\n", false),
         ("b", 70, "", "y\n", true),
         ("c", 70, "--yes", "", true),
-        ("d", 70, "--json", "", true),
+        ("d", 70, "--json", "", false),
         ("e", 0, "", "", true),
     ] {
         create(item, sold);
@@ -97,8 +98,8 @@ fn deleting_sales_asks_only_on_a_terminal() {
 }
 
 #[test]
-fn removing_a_webhook_asks_only_if_it_is_behind() {
-    for (lag_ms, typed, calls) in [(0, "", 2), (9_000, "\n", 1), (9_000, "y\n", 2)] {
+fn removing_a_webhook_asks_and_names_its_position() {
+    for (lag_ms, typed, calls) in [(0, "\n", 1), (9_000, "\n", 1), (9_000, "y\n", 2)] {
         let hook = json!({"name": "w", "cursor": "c-7", "lag_ms": lag_ms}).to_string();
         let server = Scripted::start(vec![json(200, &hook), json(200, &hook)]);
         let (_, text) = match on_terminal(&server.url(), "webhook remove w", typed) {
@@ -107,7 +108,7 @@ fn removing_a_webhook_asks_only_if_it_is_behind() {
             }
             ran => ran.expect("script runs"),
         };
-        assert_eq!(text.contains("after cursor c-7"), lag_ms > 0, "{text}");
+        assert!(text.contains("after cursor c-7"), "{text}");
         assert_eq!(server.got().len(), calls, "{text}");
     }
 }

@@ -55,7 +55,8 @@ impl ShirtShop {
         let dir = self.dir.path().display();
         self.says(&format!("backup --to {dir}/backup"), 0, &[]);
         drop(self.node);
-        text(&self.url, &format!("restore {dir}/backup --to {dir}/new --accept-loss"), 0);
+        let restore = format!("restore {dir}/backup --to {dir}/new --accept-loss --no-sales --yes");
+        text(&self.url, &restore, 0);
         std::fs::read_to_string(format!("{dir}/new.books.csv")).expect("a file")
     }
 }

@@ -39,7 +39,7 @@ fn note_names_and_protects_its_regions_once_however_it_is_saved() {
             assert_eq!(plans(url), json!([30, [20, 5], [10, 10]]));
             says(&receive(url, NOTE, "1 --regions", 0), &["received 14 units of 1 item"]);
             for (again, flags) in [
-                (NOTE, ""),
+                (NOTE, " --accept columns"),
                 (
                     "\u{feff}SKU;Menge;Markt;Geschützt\r\nx;4;EU;\r\n\
                      x;7; US ;X\r\nx;3;us;WAHR\r\n",
@@ -83,7 +83,7 @@ fn correction_without_the_flag_is_not_advised_again_with_it() {
         create(url);
         receive(url, "item,qty,region\nx,20,us\n", "1 --regions", 0);
         let corrected = "item,qty,region\nx,10,us\n";
-        follow(url, &receive(url, corrected, "1", 1));
+        follow(url, &receive(url, corrected, "1 --accept columns", 1));
         let again = receive(url, corrected, "1 --regions", 1);
         says(&again, &["but -10 without a region", "without --regions"]);
         assert!(!again.contains("item adjust"), "{again}");
@@ -119,13 +119,13 @@ fn note_for_two_regions_first_covers_a_shortage() {
 }
 
 #[test]
-fn ignored_regions_name_the_flag_and_are_not_booked_again_with_it() {
+fn unread_regions_stop_a_note_and_are_not_booked_again_once_ignored() {
     with_node(|url| {
         create(url);
-        says(
-            &receive(url, NOTE, "1", 0),
-            &[r#"--regions, the command ignores "region", "protect""#],
-        );
+        let ignored = r#"--regions, the command ignores "region", "protect""#;
+        says(&receive(url, NOTE, "1", 2), &[ignored, "add --regions", "--accept columns"]);
+        assert_eq!(plans(url), json!([30, [20, 5], [10, 10]]));
+        says(&receive(url, NOTE, "1 --accept columns", 0), &[ignored]);
         for flags in ["1 --regions", "1 --regions --complete"] {
             says(&receive(url, NOTE, flags, 1), &["14 without a region", "item regions"]);
         }
@@ -206,7 +206,7 @@ fn repeat_after_restore(stock: &str, sold: u64) {
     let header = "item,buyer,key,quantity,region,as_order,order_reference";
     let paid = format!("{header}\nx,ann,k,{sold},us,yes,1\n");
     std::fs::write(tmp.path().join("paid.csv"), paid).expect("written");
-    let restore = format!("restore {dir}/backup --to {dir}/new --accept-loss");
+    let restore = format!("restore {dir}/backup --to {dir}/new --accept-loss --yes");
     // Exit code 4 reports a deficit.
     let restored = holdfast(url, &format!("{restore} --sales {dir}/paid.csv"));
     assert!(matches!(restored.status.code(), Some(0 | 4)), "{restored:?}");

@@ -73,7 +73,7 @@ fn refused_rows_are_listed_and_the_others_are_resumed() {
     for item in ["closed", "item", "unlisted"] {
         create_paused(&url, item);
     }
-    run(&url, "item close closed", 0);
+    run(&url, "item close closed --yes", 0);
     let report = resume(&url, "", "item\nmissing\n\nclosed\nitem\n", 1);
     assert_eq!([&report["resumed"], &report["refused"]], [1, 2], "{report}");
     for (at, (row, cause)) in [(2, "not-found"), (4, "item-closed")].into_iter().enumerate() {

@@ -79,6 +79,7 @@ fn status_fails_for_a_cluster_that_awaits_its_migration() {
             "shards": [{"shard": 0, "leader": 1}], "troubles": alerts});
         let server = Scripted::start((0..4).map(|_| node_view(&view.to_string())).collect());
         let status = text(&server.url(), "status", code);
-        assert_eq!(status.contains("holdfast cluster upgrade"), code == 3, "{status}");
+        assert_eq!(status.contains("node 1 waits"), code == 3, "{status}");
+        assert!(status.contains("holdfast cluster upgrade"), "{status}");
     }
 }

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::import::{import, notes};
+use crate::import::{import, import_despite, notes};
 use crate::shop_files::{cause, suggestions, totals};
 use crate::with_ledger::{json as run, shop};
 
@@ -34,12 +34,16 @@ fn offered(url: &str) -> String {
 
 /// Checks the units on sale after the advice for a stock list, and after that for a count.
 fn assert_offers(file: &str, expected: &str) {
+    assert_offers_with(&[], file, expected);
+}
+
+fn assert_offers_with(flags: &[&str], file: &str, expected: &str) {
     let (listed, counted) = (shop(), shop());
-    follow(&listed, file, &[]);
+    follow(&listed, file, flags);
     assert_eq!(offered(&listed), expected, "as a list: {file}");
     let rows = expected.split(' ').filter_map(|it| it.split_once('=')).map(|(name, _)| name);
     import(&counted, &[], format!("item,total\n{},99", rows.collect::<Vec<_>>().join(",99\n")), 0);
-    follow(&counted, file, &["--count", "--nothing-moved"]);
+    follow(&counted, file, &[flags, &["--count", "--nothing-moved"]].concat());
     assert_eq!(offered(&counted), expected, "as a count: {file}");
 }
 
@@ -51,12 +55,10 @@ fn unavailable_and_committed_units_stay_off_sale_and_typed_figures_are_read() {
         ("h,a,X,0,5,-3,2,\ni,b,X,0,-1,4,3,", "a=0 b=3"),
         ("h,a,X,,,,,8\ni,b,X,not stocked,not stocked,not stocked,not stocked,3", "a=8 b=3"),
         ("h,a,X,,,5,,", "a=5"),
-        ("h,a,X,1,1,8,4,", "a=2"),
     ] {
         assert_offers(&format!("{STATES}\n{rows}"), expected);
     }
     for (file, expected) in [
-        ("Handle,SKU,Location,Unavailable,Committed,Available,On hand\nh,a,X,1,2,7,20", "a=17"),
         ("Handle,SKU,Location,Committed,Available,On hand\nh,a,X,2,4,10", "a=4"),
         ("Handle,SKU,COO,Unavailable,Committed,Available,On hand\nh,a,,1,2,7,10", "a=7"),
         ("Handle,SKU,COO,X,Y\nh,a,,3,-1", "a/X=3 a/Y=0"),
@@ -76,6 +78,16 @@ fn unavailable_and_committed_units_stay_off_sale_and_typed_figures_are_read() {
         ),
     ] {
         assert_offers(file, expected);
+    }
+}
+
+#[test]
+fn states_that_do_not_add_up_keep_withheld_units_off_sale_once_accepted() {
+    for (file, expected) in [
+        (&*format!("{STATES}\nh,a,X,1,1,8,4,"), "a=2"),
+        ("Handle,SKU,Location,Unavailable,Committed,Available,On hand\nh,a,X,1,2,7,20", "a=17"),
+    ] {
+        assert_offers_with(&["--accept", "figures"], file, expected);
     }
 }
 
@@ -132,15 +144,16 @@ fn file_that_hides_withheld_units_gets_a_warning_or_no_flags() {
 }
 
 #[test]
-fn flags_that_leave_out_a_typed_figure_or_a_status_get_a_note() {
+fn flags_that_leave_out_a_typed_figure_or_a_status_are_a_finding() {
     let url = shop();
     let flags = ["--column", "item=SKU", "--column", "total=On hand (current)"];
-    let noted = notes(&import(&url, &flags, format!("{STATES}\nh,a,X,4,0,6,10,12"), 0));
+    let noted =
+        notes(&import_despite(&url, "columns", &flags, &format!("{STATES}\nh,a,X,4,0,6,10,12")));
     assert!(noted.contains("(\"On hand (new)\") is not read, but row 2 has \"12\""), "{noted}");
     assert!(noted.contains("--subtract 'Unavailable (not editable)'"), "{noted}");
     assert!(!noted.contains("Committed"), "{noted}");
     let flags = ["--column", "item=SKU", "--column", "total=Stock"];
-    let noted = notes(&import(&url, &flags, "SKU,Published,Stock\nb,0,5", 0));
+    let noted = notes(&import_despite(&url, "off-sale", &flags, "SKU,Published,Stock\nb,0,5"));
     assert!(noted.contains("does not sell goes on sale in row 2"), "{noted}");
     assert_eq!(totals(&url), "a=10 b=5");
 }
@@ -160,10 +173,10 @@ fn row_that_is_off_sale_does_not_count_beside_one_that_is_on_sale() {
 }
 
 #[test]
-fn active_product_outside_the_online_store_gets_a_note() {
+fn active_product_outside_the_online_store_is_named() {
     let file = "URL handle,SKU,Inventory quantity,Published on online store,Status\n\
                 h,a,0,FALSE,active\nh,b,5,,\nk,c,5,TRUE,active";
-    let noted = follow(&shop(), file, &[]);
+    let noted = follow(&shop(), file, &["--accept", "off-sale"]);
     assert!(noted.contains("does not show goes on sale in row 3 (\"b\": 5)."), "{noted}");
 }
 
@@ -174,7 +187,7 @@ fn row_whose_states_do_not_add_up_is_named_before_and_during_the_import() {
         let (url, file) = (shop(), format!("{header}\na,a,x,1,2,7,10\nb,b,x,0,0,{available},10"));
         let refusal = import(&url, &[], &file, 2);
         assert!(cause(&refusal).contains("those on hand in row 3:"), "{refusal}");
-        let noted = follow(&url, &file, &[]);
+        let noted = follow(&url, &file, &["--accept", "figures"]);
         assert!(noted.contains(&format!("those on hand in row 3 (\"b\": {read}).")), "{noted}");
     }
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::import::{import, notes};
+use crate::import::{import, import_despite, notes};
 use crate::with_ledger::{holdfast, json as run, shop};
 
 const SKU_AND_QTY: [&str; 4] = ["--column", "item=SKU", "--column", "total=Qty"];
@@ -176,7 +176,7 @@ fn column_with_one_of_our_names_is_read_only_if_a_flag_names_it() {
     let item = run(&url, "item get a", 0);
     assert_eq!([&item["total"], &item["limit_per_buyer"]], [4, 2]);
     assert!(cause(&import(&url, &SKU_AND_QTY[..2], file, 2)).contains("is money"));
-    import(&url, &["--column", "total=Total"], file, 0);
+    import_despite(&url, "columns", &["--column", "total=Total"], file);
     assert_eq!(totals(&url), "Mug=48 a=4");
 }
 

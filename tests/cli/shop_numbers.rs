@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::import::{import, notes};
+use crate::import::{import, import_despite, notes};
 use crate::shop_files::{cause, totals};
 use crate::with_ledger::{holdfast, json as run, shop};
 
@@ -97,12 +97,18 @@ fn correction_that_cannot_be_read_is_refused() {
 }
 
 #[test]
-fn barcode_gets_a_note_wherever_a_quantity_is_typed() {
+fn barcode_is_a_finding_wherever_a_quantity_is_typed() {
     let url = shop();
-    let noted = notes(&import(&url, &[], list(&["2500000", "999999", "96385074"]), 0));
-    assert!(noted.contains("like a barcode in row 4 (\"c\": 96385074). "), "{noted}");
+    let noted =
+        notes(&import_despite(&url, "barcodes", &[], &list(&["2500000", "999999", "96385074"])));
+    assert!(noted.ends_with("like a barcode in row 4 (\"c\": 96385074)"), "{noted}");
     let sheet = "item,on_hand,allowance\na,4006381333931,\nb,1,4006380000000";
-    let noted = notes(&import(&url, &["--count", "--nothing-moved", "--dry-run"], sheet, 0));
+    let noted = notes(&import_despite(
+        &url,
+        "barcodes",
+        &["--count", "--nothing-moved", "--dry-run"],
+        sheet,
+    ));
     assert!(noted.contains("barcode in row 2 (\"a\": 4006381333931), row 3"), "{noted}");
     for line in [
         "item create x --total @",
@@ -110,10 +116,13 @@ fn barcode_gets_a_note_wherever_a_quantity_is_typed() {
         "item adjust a --delta @",
         "item adjust b --on-hand @ --shipped 0 --if-match 1",
         "item adjust c --allowance @ --if-match 1",
+        "item count b --on-hand @ --shipped 0 --if-match 2",
     ] {
-        let output = holdfast(&url, &line.replace('@', "4006381333931"));
-        let message = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && message.contains("barcode"), "{line}: {message}");
+        let line = line.replace('@', "4006381333931");
+        let before = run(&url, "item list", 0);
+        assert!(cause(&run(&url, &line, 2)).ends_with("add --accept barcodes"), "{line}");
+        assert_eq!(run(&url, "item list", 0), before, "{line}");
+        run(&url, &format!("{line} --accept barcodes"), 0);
     }
 }
 
@@ -138,7 +147,8 @@ fn dry_run_shows_the_five_largest_changes() {
 fn flag_gets_a_note_only_if_it_finds_nothing_to_act_on() {
     let url = shop();
     let noted = |flag: &str, file: &str| {
-        let flags = format!("--dry-run --column item=SKU --column total=Stock {flag}");
+        let flags =
+            format!("--dry-run --accept off-sale --column item=SKU --column total=Stock {flag}");
         notes(&import(&url, &Vec::from_iter(flags.split(' ')), file, 0))
     };
     for (flag, row) in [

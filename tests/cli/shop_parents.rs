@@ -1,14 +1,17 @@
 //! Rows of products whose units are also in the rows of their variants.
 
-use crate::import::{import, notes};
+use crate::import::{import, import_despite, notes};
 use crate::with_ledger::shop;
 
 /// Returns the notes of a dry run. `names` has the headers that are joined into a name.
-fn noted(url: &str, names: &str, file: &str) -> String {
+fn noted(url: &str, names: &str, file: &str, has_parent: bool) -> String {
     let columns = names.split('/').map(|name| format!("--column=item={name}"));
     let columns = Vec::from_iter(columns);
     let mut flags = vec!["--dry-run", "--skip-invalid", "--repeated=sum", "--column=total=Units"];
     flags.extend(columns.iter().map(String::as_str));
+    if has_parent {
+        return notes(&import_despite(url, "parents", &flags, file));
+    }
     notes(&import(url, &flags, file, 0))
 }
 
@@ -31,7 +34,7 @@ fn parent_that_counts_beside_its_variants_is_named_by_its_row() {
         ("SKU", "SKU,Row type,Units\nx,Product,1\np,Product,7\na,SKU,3\nb,SKU,4", 3),
         ("SKU", "SKU,Units\nSW1,7\nSW1.1,3\nSW1.2,4", 2),
     ] {
-        let noted = noted(&url, names, file);
+        let noted = noted(&url, names, file, true);
         let named = noted.lines().find(|note| note.contains("beside its variants"));
         let named = named.unwrap_or_else(|| panic!("{file}: {noted}"));
         assert!(named.contains(&format!("in row {row} (")), "{file}: {named}");
@@ -53,7 +56,7 @@ fn rows_with_their_own_units_get_no_note() {
         ("SKU", "SKU,Type,Units\nx,simple,9\na,variant,3"),
         ("SKU", "SKU,Units\nmug,9\nmug-lid,3\nmug-box,4"),
     ] {
-        let noted = noted(&url, names, file);
+        let noted = noted(&url, names, file, false);
         assert!(!noted.contains("variants"), "{file}: {noted}");
     }
 }

@@ -9,7 +9,8 @@ const FLAGS: [&str; 4] = ["--column", "item=Code", "--column", "total=Units"];
 /// Imports a file with the flags that end the note of its dry run. Returns the totals.
 fn follow_note(file: &str) -> String {
     let url = shop();
-    let noted = notes(&import(&url, &[&FLAGS[..], &["--dry-run"]].concat(), file, 0));
+    let dry_run = [&FLAGS[..], &["--dry-run", "--accept", "off-sale"]].concat();
+    let noted = notes(&import(&url, &dry_run, file, 0));
     assert!(noted.contains("looks like a status"), "{file}: {noted}");
     assert!(!noted.contains('\u{1b}'), "{noted}");
     let advised = &noted[noted.find("--zero-if").expect("a flag")..];
@@ -34,6 +35,7 @@ fn status_is_named_with_a_flag_that_keeps_its_rows_off_sale() {
         ("Can be Sold", "True", "False"),
         ("Aktiv", "x", ""),
         ("Not for sale", "N", "Y"),
+        ("Published (not editable)", "yes", "no"),
         ("Available", "yes", "no"),
         ("Visibility", "both", "none"),
         ("Show on Ann's $SITE", "true", "false"),
@@ -91,6 +93,7 @@ fn column_that_hides_no_units_gets_no_note() {
         ("Out of stock action", "1", "2"),
         ("On sale (0/1)", "1", "0"),
         ("Available", "1", "0"),
+        ("Available (not editable)", "1", "0"),
         ("Online", "12", "0"),
         ("Status", "In stock", "Low stock"),
         ("Archived", "N", ""),
@@ -113,7 +116,7 @@ fn setting_and_parent_are_not_suggested_as_quantity_or_name() {
 fn samples_and_own_export_get_no_note_on_statuses_parents_or_quotes() {
     let url = shop();
     let mut noted = String::new();
-    import(&url, &[], "item,total\ndraft,2\ndraft-a,1\ndraft-b,1", 0);
+    import(&url, &["--accept", "parents"], "item,total\ndraft,2\ndraft-a,1\ndraft-b,1", 0);
     sell(&url, "draft-a", 1);
     noted += &notes(&import(&url, &[], export(&url, "comma"), 0));
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/shops");

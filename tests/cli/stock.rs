@@ -278,7 +278,7 @@ fn bundle_keeps_its_parts_through_other_changes() {
     let item = run(&url, "item get pass", 0);
     assert_eq!((&item["includes"], &item["hold"]["ttl_ms"]), (&parts, &json!(6000)));
     assert!(row(&text(&url, "item list", 0), "pass").ends_with(&["sat=1,", "sun=2"]));
-    assert!(text(&url, "item export", 0).contains("--includes"));
+    assert!(text(&url, "item export", 0).contains("holdfast_omitted"));
     assert_eq!(run(&url, "item set pass --includes sun", 0)["includes"][0]["item"], "sun");
     assert_eq!(run(&url, "item set pass --no-includes", 0)["includes"], Value::Null);
 }
@@ -334,7 +334,7 @@ fn item_that_never_ships_is_set_shown_exported_and_imported() {
     assert_eq!(json!(ships), json!([null, false]));
     assert_eq!(import(&other, &[], "item,holdfast_ships\ncard,yes\nmug,no", 0)["unchanged"], 2);
     sell(&other, "mug");
-    assert_eq!(run(&other, "item close mug", 0)["affects"]["unshipped"], 0);
+    assert_eq!(run(&other, "item close mug --yes", 0)["affects"]["unshipped"], 0);
     assert_eq!(run(&url, "item set card --shipping", 0)["ships"], Value::Null);
 }
 

@@ -189,7 +189,7 @@ fn a_change_without_a_key_that_is_interrupted_says_that_it_may_still_take_effect
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, r#"{"operations":[]}"#).expect("it is written");
     for line in [
-        &["item", "delete", "x"][..],
+        &["item", "delete", "x", "--yes"][..],
         &["item", "set", "x", "--ttl-ms", "5000"],
         &["item", "regions", "x", "--set", "eu=70"],
         &["shard", "checkpoint", "0"],

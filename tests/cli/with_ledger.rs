@@ -105,7 +105,7 @@ fn an_item_lives_and_ends_through_the_verbs() {
     assert_eq!(json(&url, "item audit x", 0)["conserved"], true);
     assert_eq!(json(&url, "audit", 0)["items"][0]["total"], 12);
     assert_eq!(json(&url, "status", 0)["shards"][0]["leader"], 2);
-    json(&url, "item close x", 0);
+    json(&url, "item close x --yes", 0);
     json(&url, "item delete x", 0);
     json(&url, "item get x", 1);
 }

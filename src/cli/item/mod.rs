@@ -203,7 +203,7 @@ hall.json:
     /// A closed item cannot be reopened. To stop selling temporarily, use `pause`. The command
     /// first names the bundles, orders, holds, waits, draw and links that depend on the item.
     #[command(after_help = "Example:
-  holdfast item close ticket-1")]
+  holdfast item close ticket-1 --yes")]
     Close {
         #[command(flatten)]
         named: ItemArg,

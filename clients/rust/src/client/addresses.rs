@@ -4,8 +4,8 @@
 //! tries the next node. A stall moves only its own call, because the node may serve all other items
 //! and the next one may be dead. The rotation skips the nodes that have just timed out.
 //!
-//! A URL with a path names a gateway. The addresses that the nodes behind it report may mean another
-//! cluster on this side of it, so the client learns none of them.
+//! A URL with a path names a gateway. The addresses that the nodes behind it report may mean
+//! another cluster on this side of it, so the client learns none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};

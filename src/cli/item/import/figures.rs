@@ -106,7 +106,9 @@ fn effect_on_kind(row: &SheetRow, total: u64, live: &StockRow) -> Option<Note> {
         )),
         Some(_) | None => live.limited_by.as_ref().filter(|_| change > 0).map(|part| {
             let available = live.available;
-            format!("is a bundle, and its part {part:?} allows {available}, whatever the total").into()
+            Note::from(format!(
+                "is a bundle, and its part {part:?} allows {available}, whatever the total"
+            ))
         }),
     }
 }

@@ -171,7 +171,7 @@ fn lifetime_note(row: &SheetRow) -> Option<(usize, String)> {
 }
 
 impl<'a> ImportRun<'a> {
-    /// Compares every row with its item. Reports the rows that need no write, and returns the others.
+    /// Compares every row with its item. Returns the rows that need a write, and reports the rest.
     async fn review_rows(
         &self,
         report: &mut ImportReport<'a>,
@@ -201,10 +201,8 @@ impl<'a> ImportRun<'a> {
             return Ok(());
         }
         let bar = progress::bar(writes.len() as u64, "items");
-        let import =
-            async |(row, reviewed)| (row, Box::pin(row::import(self, row, &reviewed)).await);
         let mut outcomes = stream::iter(writes)
-            .map(|it| import(it))
+            .map(|(row, seen)| async move { (row, Box::pin(row::import(self, row, &seen)).await) })
             .buffer_unordered(concurrency(self.client).await);
         while let Some((row, outcome)) = outcomes.next().await {
             report.add(row, outcome?);
