@@ -88,7 +88,8 @@ def test_recovery_stops_a_webhook_and_keeps_its_secret(binary: Path, tmp_path: P
             hook = Client(nodes.urls, timeout=60).request("PUT", path, {"url": url}, key="retry")
             for node in nodes.nodes:
                 node.kill()
-            nodes.call("recover", "n0", f"--to={tmp_path}/new", "--accept-loss", "--no-sales", "--yes")
+            flags = "--accept-loss", "--no-sales", "--yes"
+            nodes.call("recover", "n0", f"--to={tmp_path}/new", *flags)
         http, peer = free_addresses(2)
         with serve(binary, http, peer, "node.data_dir=new", *keys, cwd=tmp_path):
             client = Client(f"http://{http}", timeout=60)

@@ -43,13 +43,14 @@ pub(super) async fn secure_while_selling() {
     restart_each(&mut fleet, &both, &paid).await;
     let trusting = Credentials::default().ca_file(fleet.tls_file(1, "ca.pem")).expect("a CA");
     shop.send_replace(client_of(&fleet, "https", trusting.clone()));
+    fleet.succeed("status").await;
     restart_each(&mut fleet, &["--insecure"], &paid).await;
 
     let token = fleet.succeed("token create --tenant default --scope sell --name till").await;
     shop.send_replace(client_of(&fleet, "https", trusting.token(token.trim()).expect("a token")));
     wait_sales(&paid).await;
     fleet.succeed("access require --token-file operator").await;
-    restart_each(&mut fleet, &[], &paid).await;
+    restart_each(&mut fleet, &["--set=access.mode=required"], &paid).await;
 
     drop(shop);
     buyer.await.expect("every order is sold");
