@@ -516,14 +516,11 @@ impl Client {
     }
 
     fn classify(&self, request: &ClientRequest, node: &str, answer: Incoming) -> Attempt {
-        if answer.status.is_redirection() {
-            let location = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
-            let addresses = &self.shared.addresses;
-            if let Some(leader) =
-                location.and_then(|it| addresses.redirected_url(it, &request.path))
-            {
-                return Attempt::Redirect(leader);
-            }
+        if answer.status.is_redirection()
+            && let Some(location) = answer.headers.get(LOCATION).and_then(|it| it.to_str().ok())
+            && let Some(leader) = self.shared.addresses.redirected_url(location, &request.path)
+        {
+            return Attempt::Redirect(leader);
         }
         if let Some(leader) = answer.header(api::HEADER_LEADER) {
             self.shared.addresses.learn(request.route.as_deref(), leader);
