@@ -148,7 +148,7 @@ async fn refusal_that_admission_would_not_lift_is_shown_to_every_buyer() {
     let printed = run(&fleet, &format!("item draw ticket --buyer {late}")).stdout;
     assert!(printed.contains(&number.to_string()) && !printed.contains(key.trim()), "{printed}");
     run(&fleet, "item draw ticket --value \u{feff}5f0c\r");
-    run(&fleet, "item close ticket");
+    run(&fleet, "item close ticket --yes");
     assert_eq!(slug().await, "item-closed");
     assert_eq!(call("", DRAW).gets(200, &fleet, 1).await.text_of("key"), key.trim());
 }

@@ -109,7 +109,7 @@ async fn movements_events_and_books_tell_the_same_week() {
     assert_eq!(story(&fleet, "mug", names).await, expected);
     assert!(command(&fleet, &format!("mug --cursor {cursor}"), 0).stdout.contains("created"));
 
-    run(&fleet, "item delete mug --erase-sales");
+    run(&fleet, "item delete mug --erase-sales --yes");
     assert_eq!(command(&fleet, "mug --csv", 1).stdout, "");
     fleet.put_units("mug", 3).await;
     run(&fleet, "item create mug --total 99 --tenant other");

@@ -58,8 +58,8 @@ async fn export_warns_that_it_omits_a_halls_sections() {
     cli.run("item create parking --total 1", 0);
     let export = holdfast(&["item", "export", "--url", &cli.0.url(1)]);
     assert_eq!(export.code, Some(0), "{}", export.output());
-    let note = "sections are not exported (items that have some: 1)";
-    assert!(export.output().contains(note), "{}", export.output());
+    assert!(export.stderr.contains("cannot carry all of 1 item"), "{}", export.output());
+    assert!(export.stdout.contains(r#","sections""#), "{}", export.output());
 }
 
 #[tokio::test]

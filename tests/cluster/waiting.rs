@@ -181,7 +181,7 @@ async fn command_line_sets_up_joins_lists_and_leaves_a_waiting_list() {
     assert_eq!(run("hold list lamp --state waiting", 0)["holds"][0]["id"], id);
     assert_eq!(run("hold void k --item lamp --buyer ann", 0)["state"], "waiting");
     run(&format!("hold confirm {id}"), 1);
-    run("item delete lamp", 1);
+    run("item delete lamp --yes", 1);
     run("audit", 0);
     assert!(run("item set lamp --no-waiting", 0)["waiting"].is_null());
     assert_eq!(run(&format!("hold release {id}"), 0)["state"], "released");

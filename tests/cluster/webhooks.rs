@@ -150,7 +150,7 @@ async fn last_two_secrets_sign_and_a_new_webhook_has_a_new_one() {
 
     assert_eq!(run(&fleet, "webhook set orders --after oldest").stdout, secrets[2]);
     assert_eq!(receiver.next().await.respond("200 OK").await, events);
-    run(&fleet, "webhook remove orders");
+    run(&fleet, "webhook remove orders --yes");
     call("", GET).gets(404, &fleet, 1).await;
     assert!(!secrets.contains(&run(&fleet, &create).stdout));
 }

@@ -211,7 +211,9 @@ async fn returned_cart_ships_only_while_a_line_is_sold() {
         is_problem(&counter.send("ship", &cancelled, "-", whole.clone()).await, "hold-released");
         let cart = counter.buy("bag", 1, &[("mug", 2)]).await;
         counter.send("return", &cart, "r", json!({})).await;
-        has(&counter.send("ship", &cart, "-", whole).await, json!({"state": "returned"}));
+        has(&counter.send("ship", &cart, "-", whole).await, json!({"reason": "counts"}));
+        assert_eq!(counter.figure("mug", "shipped").await, 0);
+        counter.send("ship", &cart["lines"][0], "-", json!({"shipped": 2})).await;
         assert_eq!(counter.figure("mug", "shipped").await, 2);
     }
 }

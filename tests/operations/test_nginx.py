@@ -92,8 +92,8 @@ def node(binary: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nod
     run(binary, "tls", "ca", "ca", cwd=folder)
     run(binary, "tls", "node", "ca", f"--host=127.0.0.1,{TLS_NAME}", "--to=n1", cwd=folder)
     tls = [f"http.tls_cert={folder}/n1/node.pem", f"http.tls_key={folder}/n1/node.key"]
-    # nginx sends the name of its upstream as the host, and this node requires no token.
-    keys = [*SLOW_DISK, *tls, "http.hosts=holdfast"]
+    # nginx passes on the caller's host, and this node requires no token.
+    keys = [*SLOW_DISK, *tls, "http.hosts=shop"]
     with cluster(folder, str(binary), *keys, nodes=1, log=None) as running:
         yield Node(running.urls.removeprefix("http://"), folder / "ca/ca.pem")
 

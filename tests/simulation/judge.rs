@@ -49,6 +49,14 @@ impl Judge {
         self.state.lock().broken.clone()
     }
 
+    /// Forgets the entries so far, because a scene begins a second history.
+    pub(crate) fn forget_entries(&self) {
+        let State { leaders, times, digests, .. } = &mut *self.state.lock();
+        leaders.clear();
+        times.clear();
+        digests.clear();
+    }
+
     /// Records that several clocks are wrong, so a correct majority may not exist.
     pub(crate) fn several_wild(&self) {
         self.state.lock().several_wild = true;

@@ -231,7 +231,32 @@ fn new_address_completes_a_majority_only_after_the_operators_step() {
 
 #[test]
 fn node_on_an_old_copy_of_its_directory_sells_nothing_twice() {
-    play_seeds("old-copy", 24);
+    play_seeds("old-copy", 36);
+}
+
+#[test]
+fn restarted_witness_that_returns_late_keeps_its_sales() {
+    play_seeds("late-witness", 6);
+}
+
+#[test]
+fn twins_from_a_rehearsal_bar_no_healthy_node() {
+    play_seeds("rehearsed-twins", 8);
+}
+
+#[test]
+fn node_acknowledges_nothing_a_second_after_its_files_were_removed() {
+    play_seeds("lost-files", 9);
+}
+
+#[test]
+fn disks_without_inodes_shed_new_holds_and_say_so() {
+    play_seeds("no-inodes", 2);
+}
+
+#[test]
+fn sale_windows_follow_the_clocks_and_holds_do_not() {
+    play_seeds("clock-steps", 12);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! It meets that witness for a moment. The witness then dies, and the node that missed the sales
 //! returns. The two must sell nothing. A seed chooses whether the snapshot is of a stopped or a
-//! running node, whether that node leads, and how it meets its witness.
+//! running node, whether that node leads, how it meets its witness, and whether that has restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +56,14 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
         }
         world.kill(copied);
         world.machines[copied].put_back(&snapshot);
+        // Only a node that has not yet taken part hears stored evidence.
+        let meeting = if seed / 12 % 3 == 2 {
+            end_witness(&world, witness, seed).await;
+            start(&world, witness).await;
+            Meeting::AtTheStart
+        } else {
+            meeting
+        };
         meet(&world, copied, witness, meeting).await;
         world.kill(witness);
         world.start(lagging);
@@ -77,7 +85,11 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
     })
 }
 
-async fn take_snapshot(world: &Arc<World>, at: usize, is_running: bool) -> MachineSnapshot {
+pub(super) async fn take_snapshot(
+    world: &Arc<World>,
+    at: usize,
+    is_running: bool,
+) -> MachineSnapshot {
     let seed = world.draw(0..u64::MAX);
     if is_running {
         let writing = Arc::clone(world);
@@ -89,6 +101,28 @@ async fn take_snapshot(world: &Arc<World>, at: usize, is_running: bool) -> Machi
     let snapshot = world.machines[at].snapshot(seed);
     world.start(at);
     snapshot
+}
+
+/// Ends a node by a stop, or by a kill or power cut that leaves it a second.
+pub(super) async fn end_witness(world: &Arc<World>, at: usize, seed: u64) {
+    if seed.is_multiple_of(3) {
+        world.stop_in_order(at).await;
+        return;
+    }
+    runtime::sleep(Duration::from_secs(1)).await;
+    if seed % 3 == 1 {
+        world.kill(at)
+    } else {
+        world.power_cut(at)
+    };
+}
+
+/// Starts a node, and waits until it answers.
+pub(super) async fn start(world: &Arc<World>, at: usize) {
+    world.start(at);
+    while !world.is_up(at) {
+        runtime::sleep(Duration::from_millis(1)).await;
+    }
 }
 
 async fn meet(world: &Arc<World>, copied: usize, witness: usize, meeting: Meeting) {
@@ -104,10 +138,7 @@ async fn meet(world: &Arc<World>, copied: usize, witness: usize, meeting: Meetin
         }
     };
     hide(true);
-    world.start(copied);
-    while !world.is_up(copied) {
-        runtime::sleep(Duration::from_millis(1)).await;
-    }
+    start(world, copied).await;
     if !matches!(meeting, Meeting::AtTheStart) {
         runtime::sleep(Duration::from_millis(world.draw(0..3_000))).await;
         hide(false);

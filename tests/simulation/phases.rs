@@ -51,6 +51,26 @@ pub(super) async fn ask_until(
     }
 }
 
+/// Waits until a node reports a finding with these words.
+pub(super) async fn until_reported(
+    world: &Arc<World>,
+    at: usize,
+    words: &str,
+) -> Result<(), String> {
+    let begun = now();
+    loop {
+        let answer = ask_until(world, at, Ask::get("/admin/v1/cluster"), &[200]).await?;
+        let troubles = answer.body["troubles"].to_string();
+        if troubles.contains(words) {
+            return Ok(());
+        }
+        if now() - begun > LEVEL_WITHIN {
+            return Err(format!("n{} does not report `{words}`: {troubles}", at + 1));
+        }
+        runtime::sleep(Duration::from_millis(200)).await;
+    }
+}
+
 /// Retries on random nodes until a response decides the request. Its status must be `expected`.
 pub(super) async fn decided(
     world: &Arc<World>,
@@ -157,6 +177,7 @@ pub(super) fn heal_machine(world: &Arc<World>, at: usize) {
     machine.disk.set_sync_delay(world.plan.sync);
     machine.disk.set_hung(false);
     machine.disk.set_capacity(None);
+    machine.disk.set_inodes(None);
     machine.pages.iter().for_each(|pages| pages.heal());
     machine.offset_ms.store(0, Ordering::Relaxed);
     if let Some(life) = world.life(at) {

@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 50] = [
+pub(crate) const SCENES: [(&str, Scene); 55] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -77,6 +77,11 @@ pub(crate) const SCENES: [(&str, Scene); 50] = [
     ("stranger", super::majority::members::stranger),
     ("moved", super::majority::members::moved),
     ("old-copy", super::old_copy::scene),
+    ("late-witness", super::two_histories::late_witness),
+    ("rehearsed-twins", super::two_histories::rehearsed_twins),
+    ("lost-files", super::lost_files::scene),
+    ("no-inodes", super::full_disk::no_inodes),
+    ("clock-steps", super::clock_steps::scene),
     ("other-timers", super::timers::scene),
 ];
 

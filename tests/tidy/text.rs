@@ -96,13 +96,18 @@ fn paths_of_a_machine(path: &str, text: &str) -> Vec<String> {
 }
 
 /// Returns the commands that send a secret to a file whose mode neither they nor the line before
-/// them have set.
+/// them have set. `holdfast` sets the mode itself, unless a pipe or a container stands between.
 fn public_secrets(path: &str, text: &str) -> Vec<String> {
-    let sources = ["token create", "webhook set", "backup --to -", "--key >", "rand ", "urandom"];
+    let own = ["token create", "webhook set", "backup --to -", "--key >"];
     let writes = |line: &str| {
-        let rest = sources.iter().find_map(|source| Some(&line[line.find(source)?..]));
-        let command = rest.and_then(|rest| rest.split('`').next()).unwrap_or_default();
-        command.split(" >").skip(1).any(|to| !to.trim_start().starts_with("/dev/null"))
+        let mut sources = own.iter().chain(&["rand ", "urandom"]);
+        let Some((source, at)) = sources.find_map(|it| Some((it, line.find(it)?))) else {
+            return false;
+        };
+        let command = line[at..].split('`').next().unwrap_or_default();
+        let is_direct = own.contains(source) && !command.contains(" | ") && !line.contains("exec ");
+        let mut targets = command.split(" >").skip(1);
+        !is_direct && targets.any(|to| !to.trim_start().starts_with("/dev/null"))
     };
     let is_private = |line: &str| line.contains("umask 077") || line.contains("install -m 06");
     let before = std::iter::once("").chain(text.lines());
@@ -198,9 +203,10 @@ fn no_example_writes_a_secret_that_every_user_can_read() {
 #[test]
 fn public_secret_is_noticed() {
     let count = |text: &str| public_secrets("docs/a.md", text).len();
-    assert_eq!(count("holdfast token create > a\nholdfast backup --to - | gzip >b"), 2);
-    assert_eq!(count("(umask 077; holdfast token create > a)\nholdfast token create > b"), 1);
-    assert_eq!(count("install -m 0640 /dev/null a\nholdfast token create > a"), 0);
+    assert_eq!(count("holdfast token create > a\nholdfast backup --to - | gzip >b"), 1);
+    assert_eq!(count("(umask 077; openssl rand 32 > a)\nopenssl rand 32 > b"), 1);
+    assert_eq!(count("kubectl exec pod -- holdfast token create > a"), 1);
+    assert_eq!(count("install -m 0640 /dev/null a\nopenssl rand 32 > a"), 0);
 }
 
 #[test]

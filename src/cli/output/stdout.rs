@@ -21,20 +21,19 @@ pub(crate) fn is_discarded() -> bool {
     ["/dev/null", "/dev/zero"].iter().flat_map(fs::metadata).any(|sink| sink.rdev() == own.rdev())
 }
 
-/// Takes every right from other users if stdout is a file. Call it before a secret is made.
+/// Makes stdout private if it is a file that every user can read. Call it before a secret is made.
+/// A file that was prepared for one group stays as it is.
 ///
 /// # Errors
 ///
 /// [`CliError::Usage`] if the file belongs to somebody else, and every user can read it.
 pub(crate) fn keep_private(secret: &str) -> Result<(), CliError> {
-    let Some(mode) = metadata().filter(Metadata::is_file).map(|own| own.mode()) else {
-        return Ok(());
-    };
-    match fchmod(std::io::stdout(), Mode::from_raw_mode(mode & 0o700)) {
-        Err(error) if mode & READ_BY_OTHERS != 0 => Err(CliError::Usage(format!(
+    let mode = metadata().filter(Metadata::is_file).map(|own| own.mode());
+    let Some(mode) = mode.filter(|mode| mode & READ_BY_OTHERS != 0) else { return Ok(()) };
+    fchmod(std::io::stdout(), Mode::from_raw_mode(mode & 0o700)).map_err(|error| {
+        CliError::Usage(format!(
             "every user could read {secret} in the output file, whose mode cannot be changed \
              ({error}). Write to a file of your own, or to a pipe"
-        ))),
-        Ok(()) | Err(_) => Ok(()),
-    }
+        ))
+    })
 }

@@ -24,7 +24,7 @@ use crate::feed::EventFeed;
 use crate::http::encode_event;
 use crate::membership::{RunningProcess, lists};
 use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
-use crate::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
+use crate::raft::{Group, PeerDirectory, StartError, StartOptions, start_group_with};
 use crate::routing::MemberSpec;
 use crate::runtime;
 use crate::service::{SURVEY_TIMEOUT, Service};
@@ -76,8 +76,7 @@ impl NodeStartup<'_> {
             PeerDirectory::new(self.members.iter().filter_map(member_of).collect_tree());
         let abstaining = Abstaining::default();
         let node = self.identity.node;
-        let wall = parts.clock.clone();
-        let offset_ms_max = config.clock.offset_ms_max;
+        let (wall, offset_ms_max) = (parts.clock.clone(), config.clock.offset_ms_max);
         let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
         let clocks = Arc::new(clocks);
         let fitness = Fitness::new(node, ms(config.raft.pause_after_ms));
@@ -109,8 +108,7 @@ impl NodeStartup<'_> {
         let backups = self.start_backups(&service, Arc::clone(&clocks))?;
         let stop = self.start_duties(&service, &shards, &spawners);
         let groups = Vec::from_iter(shards.iter().map(|shard| shard.group().clone()));
-        let witness =
-            Arc::new(Witness::new(network.clone(), groups.clone(), self.evidence_files()));
+        let witness = self.new_witness(&network, &groups);
         leases::change_lease(self.controller, self.is_new).await;
         let vacated_addr = if self.takes_part_at_once() {
             None
@@ -192,12 +190,13 @@ impl NodeStartup<'_> {
         }
     }
 
-    fn evidence_files(&self) -> EvidenceFiles {
-        EvidenceFiles {
+    fn new_witness(&self, network: &Network, groups: &[Group]) -> Arc<Witness> {
+        let files = EvidenceFiles {
             disk: Arc::clone(&self.controller.parts.disk),
             dir: self.controller.dir().to_owned(),
             log_uuid: self.identity.log_uuid,
-        }
+        };
+        Arc::new(Witness::new(network.clone(), groups.to_vec(), files))
     }
 
     fn start_event_store(&self) -> Result<Arc<EventStore>, NodeError> {

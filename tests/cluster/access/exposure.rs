@@ -75,7 +75,7 @@ async fn open_cluster_goes_public_only_after_it_requires_tokens_and_then_stays_c
     fleet.stop_all().await;
     fleet.start_node(1);
     fleet.wait_ready().await;
-    is_refused(&fleet, "access open --token-file operator", 1, &["Node 1", "--insecure"]);
+    is_refused(&fleet, "access open --token-file operator", 1, &["loopback: 1.", "--insecure"]);
     let open = call(OPERATOR, "PUT /admin/v1/access").json(json!({"mode": "open"}));
     assert_eq!(open.gets(409, &fleet, 1).await.text_of("reason"), "exposed");
     call("", "GET /v1/items").gets(401, &fleet, 1).await;

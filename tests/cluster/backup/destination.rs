@@ -7,8 +7,8 @@ use std::path::Path;
 use super::{exits, is_refused, report_of, serve};
 use crate::harness::{Fleet, NOBODY, Plan};
 
-const RESTORE: &str = "restore backup --accept-loss";
-const RECOVER: &str = "recover n1/data --accept-loss --despite-majority --again";
+const RESTORE: &str = "restore backup --accept-loss --no-sales --yes";
+const RECOVER: &str = "recover n1/data --accept-loss --no-sales --yes --despite-majority --again";
 
 /// Returns a stopped cluster with one item, and its backup.
 async fn lost_cluster() -> Fleet {
@@ -47,7 +47,8 @@ async fn prepared_directory_stays_as_it_is_and_its_owner_alone_gets_the_data() {
         let (before, inode) = (access(&volume), fs::metadata(&volume).expect("made").ino());
         let next = exits(&fleet, &format!("{line} --to {name}"), 0).stdout;
         assert!(next.contains("2. holdfast sales record"), "{next}");
-        let repeat = format!("{} --to {name} --sales paid.csv", line.trim_end_matches(" --again"));
+        let repeat = line.trim_end_matches(" --again").replace("--no-sales", "--sales paid.csv");
+        let repeat = format!("{repeat} --to {name}");
         is_refused(&fleet, &repeat, 2, &["recorded no paid sale", "holdfast sales record"]);
         assert_eq!((access(&volume), fs::metadata(&volume).expect("kept").ino()), (before, inode));
         fs::remove_dir(volume.join("lost+found")).expect("it has stayed");

@@ -62,18 +62,20 @@ async fn following_job_makes_a_new_base_when_a_needed_file_is_lost_and_only_then
 }
 
 #[tokio::test]
-async fn discarded_base_is_no_backup_and_a_public_file_with_a_secret_gets_a_warning() {
+async fn discarded_base_is_no_backup_and_a_public_file_with_a_secret_becomes_private() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
     let stderr = stderr_with(&fleet, "backup --to -", Stdio::null());
     assert!(stderr.contains("do not count this as a backup"), "{stderr}");
     assert!(!has_age(&fleet, 1).await);
 
     for line in ["backup --to -", "token create --all-tenants --scope read --name test"] {
-        for (mode, warns) in [(0o644, true), (0o640, false), (0o600, false)] {
-            let file = File::create(fleet.dir().join("output")).expect("a file");
+        for (mode, after) in [(0o644, 0o600), (0o640, 0o640), (0o600, 0o600)] {
+            let path = fleet.dir().join("output");
+            let file = File::create(&path).expect("a file");
             file.set_permissions(Permissions::from_mode(mode)).expect("set");
             let stderr = stderr_with(&fleet, line, file);
-            assert_eq!(stderr.contains("chmod 600"), warns, "{line} with {mode:o}: {stderr}");
+            let found = path.metadata().expect("the file").permissions().mode() & 0o777;
+            assert_eq!(found, after, "{line} with {mode:o}: {stderr}");
         }
     }
     assert!(has_age(&fleet, 1).await);

@@ -8,7 +8,7 @@ use super::{exits, is_refused, report_of, serve};
 use crate::access::{OPERATOR, everywhere, prepare};
 use crate::harness::{Fleet, Plan};
 
-const RESTORE: &str = "restore backup --to new --accept-loss";
+const RESTORE: &str = "restore backup --to new --accept-loss --no-sales --yes";
 
 /// Restarts node 1 at addresses that no backup has.
 async fn relocate(fleet: &mut Fleet) {
@@ -54,17 +54,23 @@ async fn relative_of_the_cluster_forbids_a_restore_and_a_stranger_does_not() {
     exits(&fleet, "backup --to first", 0);
     fleet.kill(1);
     fleet.move_node(1);
-    exits(&fleet, "recover n1/data --to heir --accept-loss --despite-majority", 0);
+    exits(&fleet, "recover n1/data --to heir --accept-loss --no-sales --yes --despite-majority", 0);
     serve(&mut fleet, 1, "heir").await;
-    is_refused(&fleet, "restore first --to new --accept-loss", 2, &["from this one already"]);
-    let again = "recover n1/data --to new --accept-loss --despite-majority --again";
+    is_refused(
+        &fleet,
+        "restore first --to new --accept-loss --no-sales --yes",
+        2,
+        &["from this one already"],
+    );
+    let again =
+        "recover n1/data --to new --accept-loss --no-sales --yes --despite-majority --again";
     is_refused(&fleet, again, 2, &["still runs"]);
 
     // A sibling has the same node ids, so only its lineage shows that it has the same stock.
     exits(&fleet, "backup --to backup", 0);
     fleet.kill(1);
     fleet.move_node(1);
-    exits(&fleet, "restore first --to sibling --accept-loss", 0);
+    exits(&fleet, "restore first --to sibling --accept-loss --no-sales --yes", 0);
     serve(&mut fleet, 1, "sibling").await;
     is_refused(&fleet, RESTORE, 2, &["share its origin"]);
     fleet.kill(1);

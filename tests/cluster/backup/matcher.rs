@@ -174,7 +174,7 @@ async fn lost_sales_that_a_spreadsheet_has_changed_are_named_when_they_are_recor
     write(&fleet, "cup,ann,order-5,1,yes\nmug,ann,order-4,1,yes");
     let online = exits(&fleet, "sales record --from paid.csv", 1).output();
     fleet.kill(1);
-    let offline = exits(&fleet, "restore backup --to last --accept-loss --sales paid.csv", 4);
+    let offline = exits(&fleet, "restore backup --to last --accept-loss --yes --sales paid.csv", 4);
     for output in [online, offline.output()] {
         assert!(output.contains("(3), and may have changed others"), "{output}");
     }
@@ -251,7 +251,7 @@ async fn forgotten_sales_are_not_sold_again_and_renewed_orders_are_sold_as_paid(
     let mut fleet = open_shop(Plan::new(1, 1).by_item()).await;
     let Some(clock) = Clock::new(fleet.dir().join("clock")) else { return };
     let (day, start) = (86_400, Timestamp::now().as_second());
-    exits(&fleet, "cluster limits --history off", 0);
+    exits(&fleet, "cluster limits --history off --yes", 0);
     let old = send(&fleet, "items/mug/holds", "old", &json!({"quantity": 3}), 201).await;
     change(&fleet, &old, "confirm", json!({})).await;
     clock.drive(&mut fleet, 1);

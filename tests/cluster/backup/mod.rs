@@ -43,6 +43,12 @@ pub(crate) fn exits(fleet: &Fleet, line: &str, code: i32) -> Finished {
     finished
 }
 
+/// Adds to a `restore` or `recover` what a script needs to write `dir`.
+pub(crate) fn writing_to(dir: &str, line: &str) -> String {
+    let sales = if line.contains("--sales") { "" } else { " --no-sales" };
+    format!("{} --to {dir} --accept-loss --yes{sales}", line.trim_end())
+}
+
 /// Runs a command with `--json`, checks its exit code, and returns its output.
 pub(crate) fn report_of(fleet: &Fleet, line: &str, code: i32) -> Value {
     let finished = exits(fleet, &format!("{line} --json"), code);

@@ -7,7 +7,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::recorded::figure;
-use super::{exits, report_of, serve};
+use super::{exits, report_of, serve, writing_to};
 use crate::cart_rules::{hall, in_batch};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 use crate::sales::{change, post};
@@ -74,7 +74,7 @@ pub(super) async fn figures(fleet: &Fleet) -> Vec<[u64; 2]> {
 /// Replaces the node by a restore of its backup, which must not mention the book.
 pub(super) async fn restore(fleet: &mut Fleet, to: &str, flags: &str, code: i32) -> Value {
     fleet.kill(1);
-    let report = report_of(fleet, &format!("restore backup --to {to} --accept-loss {flags}"), code);
+    let report = report_of(fleet, &writing_to(to, &format!("restore backup {flags}")), code);
     let read =
         |kind| fs::read_to_string(fleet.dir().join(format!("{to}.{kind}.csv"))).expect("text");
     let all = format!("{report}{}{}", read("resume"), read("books"));

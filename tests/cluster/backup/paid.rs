@@ -16,14 +16,14 @@ async fn listed_row_keeps_all_its_items_out_of_the_resume_file() {
         fleet.put_units(item, 5).await;
     }
     fleet.put_item("set", &json!({"total": 1, "includes": [{"item": "mug"}]})).await;
-    exits(&fleet, "item close set", 0);
+    exits(&fleet, "item close set --yes", 0);
     exits(&fleet, "backup --to backup", 0);
     fleet.kill(1);
     let rows = "item,buyer,key,quantity\nset,ann,k,2\n7,bob,k,1\nposter,cy,k,1\n";
     fs::write(fleet.dir().join("paid.csv"), rows).expect("written");
     exits(&fleet, "restore backup --sales paid.csv --to copy --closed", 4);
     for (to, line) in [("a", "restore backup"), ("b", "recover n1/data --despite-majority")] {
-        let line = format!("{line} --sales paid.csv --to {to} --accept-loss");
+        let line = format!("{line} --sales paid.csv --to {to} --accept-loss --yes");
         assert_eq!(report_of(&fleet, &line, 4)["sales"]["placed"], 1);
         let resume = fs::read_to_string(fleet.dir().join(format!("{to}.resume.csv")));
         assert_eq!(resume.expect("written"), "tenant,item\n\"default\",\"poster\"\n");
@@ -54,7 +54,7 @@ async fn lost_sale_releases_only_the_order_whose_unit_reaches_its_region() {
     let rows = "item,region,buyer,key,quantity\nlocal,us,ann,k1,1\nspread,us,bob,k2,1\n";
     fs::write(fleet.dir().join("paid.csv"), rows).expect("written");
     for (to, line) in [("a", "restore backup"), ("b", "recover n1/data --despite-majority")] {
-        let line = format!("{line} --sales paid.csv --to {to} --accept-loss");
+        let line = format!("{line} --sales paid.csv --to {to} --accept-loss --yes");
         has(&report_of(&fleet, &line, 0)["sales"], json!({"placed": 2, "released": american}));
     }
 }

@@ -140,7 +140,7 @@ async fn restored_orders_read_as_sold_and_open_the_books() {
     let rows = rows.replace("cup,expired-cart,expired-cart,2,\n", "");
     fs::write(fleet.dir().join("most.csv"), rows).expect("written");
     fleet.kill(1);
-    let report = report_of(&fleet, "restore backup --to a --accept-loss --sales most.csv", 4);
+    let report = report_of(&fleet, "restore backup --to a --accept-loss --yes --sales most.csv", 4);
     assert_eq!(report["sales"]["unfit"], json!([]));
     assert_eq!(report["left"]["doubts"][0]["units_over"], 2, "{report}");
     books_add_up(&fleet, &report["books_file"]);
@@ -151,7 +151,7 @@ async fn restored_orders_read_as_sold_and_open_the_books() {
 
     // The shop forgets `--sales`, and makes up for it. Then that cluster is lost too.
     fleet.kill(1);
-    exits(&fleet, "restore backup --to b --accept-loss", 0);
+    exits(&fleet, "restore backup --to b --accept-loss --no-sales --yes", 0);
     serve(&mut fleet, 1, "b").await;
     assert_eq!(report_of(&fleet, "sales record --from paid.csv", 0)["recorded"], 13);
     all_are_sold(&fleet, &expired).await;
@@ -231,7 +231,7 @@ async fn restore_refuses_older_revisions_and_a_recreated_item_keeps_its_sales() 
     fleet.kill(1);
     fs::write(fleet.dir().join("paid.csv"), "item,buyer,key,quantity,shipped\nnew,ann,k,50,7\n")
         .expect("written");
-    exits(&fleet, "restore backup --to a --accept-loss --sales paid.csv", 4);
+    exits(&fleet, "restore backup --to a --accept-loss --yes --sales paid.csv", 4);
     serve(&mut fleet, 1, "a").await;
     exits(&fleet, "sales record --from paid.csv", 1);
     for line in [
@@ -277,7 +277,7 @@ async fn lost_exchanges_of_a_line_and_of_a_parcel_are_repeated() {
     );
     fs::write(fleet.dir().join("paid.csv"), rows).expect("written");
     // The file does not say whether the parcel was restocked.
-    exits(&fleet, "restore backup --to a --accept-loss --sales paid.csv", 4);
+    exits(&fleet, "restore backup --to a --accept-loss --yes --sales paid.csv", 4);
     serve(&mut fleet, 1, "a").await;
     let returns = json!({"hold": line["id"], "quantity": 1, "restock": false});
     let gift = json!({"quantity": 1, "confirm": true, "returns": returns});

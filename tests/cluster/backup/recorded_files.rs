@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::recorded::{cart, figure, open_shop, send, set_all};
-use super::{exits, report_of, serve};
+use super::{exits, report_of, serve, writing_to};
 use crate::harness::{Fleet, Plan};
 use crate::sales::change;
 
@@ -30,7 +30,7 @@ async fn shipments_reach_parts_and_lines_and_an_exchange_frees_its_seat() {
     let bundles = "set,held-bundle,held-bundle,1,1,,,\nset,lost,lost,2,2,,,\n";
     let seats = format!("hall,bob,bob,1,,s.1,,\nhall,ann,swap,1,,s.2,{},s.1\n", seat["id"]);
     write(&fleet, &format!("{cart}{bundles}{seats}"));
-    exits(&fleet, "restore backup --to a --accept-loss --sales paid.csv", 0);
+    exits(&fleet, "restore backup --to a --accept-loss --yes --sales paid.csv", 0);
     serve(&mut fleet, 1, "a").await;
     assert_eq!((figure(&fleet, "hall", "sold").await, unshipped_cups(&fleet).await), (2, 1));
     write(&fleet, &format!("{cart}cup,expired-cart,expired-cart,2,2,,,\nset,cy,cy,1,1,,,\n"));
@@ -75,7 +75,7 @@ async fn exchange_of_a_lost_or_unconfirmed_sale_counts_once_and_leaves_it_paid()
     write(&fleet, &format!("{chain}mug,ed,ed,1,,,{},1\n", held["id"]));
     for (directory, sales, code) in [("a", " --sales paid.csv", 4), ("b", "", 0)] {
         fleet.kill(1);
-        exits(&fleet, &format!("restore backup --to {directory} --accept-loss{sales}"), code);
+        exits(&fleet, &writing_to(directory, &format!("restore backup{sales}")), code);
         serve(&mut fleet, 1, directory).await;
         let report = report_of(&fleet, "sales record --from paid.csv", 1);
         assert_eq!((&report["refused"][0]["row"], report["known"] == 3), (&json!(5), code == 4));

@@ -30,15 +30,17 @@ async fn status_names_each_step_from_a_restore_to_the_first_sale() {
     let seller = shop(&fleet, "shop", 5).await;
     fs::write(fleet.dir().join("seller"), &seller).expect("written");
     let operator = "--token-file operator";
-    for line in ["item create flyer --total 1", "item create past --total 1", "item close past"] {
+    for line in
+        ["item create flyer --total 1", "item create past --total 1", "item close past --yes"]
+    {
         exits(&fleet, &format!("{line} --token-file seller"), 0);
     }
     status(&fleet, operator, 0, &[CALM]);
     exits(&fleet, &format!("backup --to backup {operator}"), 0);
     exits(&fleet, &format!("reopen --tokens {operator}"), 1);
     fleet.kill(1);
-    is_refused(&fleet, "restore backup", 4, &["--accept-loss --sales FILE", "would sell again"]);
-    let restore = format!("restore backup --to new --accept-loss {operator}");
+    is_refused(&fleet, "restore backup", 4, &["--accept-loss --sales FILE"]);
+    let restore = format!("restore backup --to new --accept-loss --no-sales --yes {operator}");
     let next = exits(&fleet, &restore, 0).stdout;
     assert!(next.contains("--token-file OPERATOR_TOKEN_FILE"), "{next}");
     assert!(next.contains("operator token that you have kept"), "{next}");

@@ -88,7 +88,7 @@ async fn missing_book_is_paused_through_a_second_restore_and_a_lost_edit_buys() 
     for line in ["create a --total 1 --tenant other", "create a --total 1 --tenant past"] {
         exits(&fleet, &format!("item {line}"), 0);
     }
-    exits(&fleet, "item close a --tenant past", 0);
+    exits(&fleet, "item close a --tenant past --yes", 0);
     exits(&fleet, "backup --to first", 0);
     let first = send(&fleet, "orders", "v1", &basket(), 201).await;
     let edit = with(order(&[("mug", 2)]), json!({"replaces": first["id"]}));
@@ -97,7 +97,11 @@ async fn missing_book_is_paused_through_a_second_restore_and_a_lost_edit_buys() 
     };
     for (backup, next) in [("first", "second"), ("second", "third")] {
         fleet.kill(1);
-        exits(&fleet, &format!("restore {backup} --to {backup}-new --accept-loss"), 0);
+        exits(
+            &fleet,
+            &format!("restore {backup} --to {backup}-new --accept-loss --no-sales --yes"),
+            0,
+        );
         serve(&mut fleet, 1, &format!("{backup}-new")).await;
         assert_eq!(paused(&fleet).await, json!(["default", "other"]));
         waits(&fleet, "orders", "v2", &edit).await;

@@ -119,7 +119,7 @@ const OTHER_CASES: &[Case] = &[
     ),
     // Importing over an item.
     case(&["item create ITEM --total 2", "item pause ITEM"], MORE_AND_FEWER_EACH, 2, ANY),
-    case(&["item create ITEM --total 2", "item close ITEM"], MORE_AND_FEWER_EACH, 2, ANY),
+    case(&["item create ITEM --total 2", "item close ITEM --yes"], MORE_AND_FEWER_EACH, 2, ANY),
     case(
         &["item create ITEM --total 0 --buckets 3"],
         "item import FILE --update < item,total,opens_at\nITEM,1000,2200-01-01T00:00:00Z",
@@ -145,7 +145,7 @@ const OTHER_CASES: &[Case] = &[
     case(&[WITH_DRAW], OPEN_NOW, 1, ANY),
     case(&[WITH_DRAW, OPEN_NOW], "item draw ITEM --value 5f0c", 1, ANY),
     // Stock and regions.
-    case(&[LIMITED], "item collapse ITEM", 1, THREE),
+    case(&[LIMITED], "item collapse ITEM --yes", 1, THREE),
     case(
         &["item create ITEM --total 2"],
         "item count ITEM --on-hand 9 --allowance=-4 --shipped 0 --if-match 1",
@@ -169,11 +169,11 @@ const OTHER_CASES: &[Case] = &[
     // Modes and deletion.
     case(&[LIMITED], "item pause ITEM", 1, THREE),
     case(&[LIMITED, "item pause ITEM"], "item resume ITEM", 1, THREE),
-    case(&[LIMITED, "item pause ITEM"], "item close ITEM", 1, ANY),
-    case(&[LIMITED, "item pause ITEM"], "item delete ITEM", 1, ANY),
-    case(&[LIMITED, "item close ITEM"], "item delete ITEM", 1, ANY),
-    case(&[WITH_DRAW, OPEN_NOW], "item delete ITEM", 1, ANY),
-    case(&[LIMITED, "item delete ITEM"], WITH_DRAW, 1, ANY),
+    case(&[LIMITED, "item pause ITEM"], "item close ITEM --yes", 1, ANY),
+    case(&[LIMITED, "item pause ITEM"], "item delete ITEM --yes", 1, ANY),
+    case(&[LIMITED, "item close ITEM --yes"], "item delete ITEM --yes", 1, ANY),
+    case(&[WITH_DRAW, OPEN_NOW], "item delete ITEM --yes", 1, ANY),
+    case(&[LIMITED, "item delete ITEM --yes"], WITH_DRAW, 1, ANY),
 ];
 
 pub(crate) fn all_cases() -> impl Iterator<Item = &'static Case> {

@@ -298,8 +298,8 @@ async fn commands_ask_for_the_same_choices() {
     is_refused(&fleet, "item set set --includes cup", 1, &["--sold-keep-parts"]);
     exits(&fleet, "item set set --includes cup --sold-keep-parts", 0);
 
-    is_refused(&fleet, "item delete set", 1, &["--erase-sales"]);
-    exits(&fleet, "item delete set --erase-sales", 0);
+    is_refused(&fleet, "item delete set --yes", 1, &["--erase-sales"]);
+    exits(&fleet, "item delete set --erase-sales --yes", 0);
 
     let regions = "--total 4 --region eu=2 --region us=2:0:1 --limit-per-buyer 1";
     exits(&fleet, &format!("item create cam {regions} --limit-per-region"), 0);

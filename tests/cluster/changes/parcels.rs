@@ -148,7 +148,7 @@ async fn commands_ask_too_but_not_for_a_shipment_that_a_restore_has_lost() {
     is_refused(&fleet, "order ship swapped --have-left", 1, &["was exchanged"]);
 
     fleet.kill(1);
-    exits(&fleet, "restore backup --to restored --accept-loss", 0);
+    exits(&fleet, "restore backup --to restored --accept-loss --no-sales --yes", 0);
     serve(&mut fleet, 1, "restored").await;
     is_refused(&fleet, "order list --unshipped", 0, &["1 paid single hold must ship too"]);
     exits(&fleet, "order ship changed", 0);

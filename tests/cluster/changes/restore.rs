@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::clerk::{Clerk, has, says, swap, units};
 use crate::access::{OPERATOR, secured, token};
-use crate::backup::{exits, report_of, serve};
+use crate::backup::{exits, report_of, serve, writing_to};
 use crate::harness::{Fleet, Plan};
 use crate::orders::with;
 
@@ -111,7 +111,7 @@ pub(crate) async fn come_back_once(ways: &[(&str, &str, u64)]) {
     let record = format!("sales record --from paid.csv {AS_OPERATOR}");
     for &(dir, source, known) in ways {
         fleet.kill(1);
-        exits(&fleet, &format!("{source} --to {dir} --accept-loss"), 0);
+        exits(&fleet, &writing_to(dir, source), 0);
         serve(&mut fleet, 1, dir).await;
         assert_eq!(report_of(&fleet, &record, 0)["known"], known, "{dir}");
         let shop = Clerk { is_batched: known < 8, ..operator(&fleet) };

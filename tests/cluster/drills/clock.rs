@@ -7,20 +7,6 @@
 use crate::harness::{Buying, Clock, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::Value;
 
-/// Three nodes whose clocks can be set; `None` without libfaketime.
-async fn fleet_with_clocks(plan: Plan) -> Option<(Fleet, Vec<Clock>)> {
-    let mut fleet = Fleet::prepare(plan);
-    let mut clocks = Vec::new();
-    for id in fleet.ids() {
-        let clock = Clock::new(fleet.dir().join(format!("clock-{id}")))?;
-        clock.drive(&mut fleet, id);
-        fleet.environment_on(id, "FAKETIME_NO_CACHE", 1);
-        clocks.push(clock);
-    }
-    fleet.unite().await;
-    Some((fleet, clocks))
-}
-
 async fn leads_anything(fleet: &Fleet, node: usize) -> bool {
     for shard in 0..2 {
         if fleet.leader_of_shard(shard).await.0 == node {
@@ -35,7 +21,7 @@ async fn leads_anything(fleet: &Fleet, node: usize) -> bool {
 async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let seed = seed();
     let plan = Plan::new(3, 2).by_item().set("clock.offset_ms_max", 1_500);
-    let Some((fleet, clocks)) = fleet_with_clocks(plan).await else { return };
+    let Some((fleet, clocks)) = Clock::for_each_node(plan).await else { return };
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 8, seed);
     buying.wait_grants(30).await;

@@ -168,7 +168,7 @@ async fn cursor_from_before_a_recovery_leads_to_a_snapshot() {
     fleet.kill_all(&[1, 2]);
     let [from, to] =
         [fleet.data_dir(3), fleet.dir().join("new")].map(|dir| dir.display().to_string());
-    let recovered = fleet.recover(&[&from, "--to", &to, "--accept-loss"]);
+    let recovered = fleet.recover(&[&from, "--to", &to, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(recovered.code, Some(0), "{}", recovered.output());
     fleet.set_on(3, "node.data_dir", &to);
     fleet.start_node(3);

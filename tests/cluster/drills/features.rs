@@ -107,7 +107,8 @@ async fn recover(fleet: &mut Fleet, cuts: [u16; 3]) -> Value {
     fleet.kill_all(&[1, 2, 3]);
     let [old, new] =
         [fleet.data_dir(SURVIVOR), fleet.dir().join("new")].map(|dir| dir.display().to_string());
-    let made = fleet.recover(&["--json", &old, "--to", &new, "--accept-loss"]);
+    let made =
+        fleet.recover(&["--json", &old, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     println!("{}", made.stderr);
     assert!(!made.stderr.contains(" orders of tenant"), "the book is listed as an item");

@@ -128,7 +128,7 @@ async fn recovery_counts_a_loading_node_as_running() {
     until_status(&fleet, "/livez", 200).await;
     let [from, to] =
         [fleet.data_dir(2), fleet.dir().join("new")].map(|dir| dir.display().to_string());
-    let refused = fleet.recover(&[&from, "--to", &to, "--accept-loss"]);
+    let refused = fleet.recover(&[&from, "--to", &to, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(refused.code, Some(2), "{}", refused.output());
     assert!(refused.stderr.contains("is loading its data"), "{}", refused.output());
 }

@@ -96,7 +96,8 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     let new = fleet.dir().join("new").display().to_string();
     let without = fleet.recover(&[&dir, "--to", &new]);
     assert_eq!(without.code, Some(2), "the loss has to be accepted: {}", without.output());
-    let made = fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss"]);
+    let made =
+        fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     let made: Value = serde_json::from_str(&made.stdout).expect("JSON");
     assert_ne!(made["made"]["cluster_id"], json!(old));
@@ -106,7 +107,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
 
     // The old directory is retired, so it cannot found a second cluster.
     let second = fleet.dir().join("second").display().to_string();
-    let refused = fleet.recover(&[&dir, "--to", &second, "--accept-loss"]);
+    let refused = fleet.recover(&[&dir, "--to", &second, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(refused.code, Some(2), "{}", refused.output());
     assert!(refused.output().contains(&new), "{}", refused.output());
     assert!(!fs::exists(&second).expect("looked at"));
@@ -196,7 +197,8 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
 
     let [dir, new] =
         [fleet.data_dir(3), fleet.dir().join("new")].map(|it| it.display().to_string());
-    let made = fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss"]);
+    let made =
+        fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     let finding = format!("{seat} of tenant default: cart {paid} of buyer \"ann\"");
     assert!(made.stderr.contains(&finding), "{}", made.output());
@@ -257,7 +259,15 @@ async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
     let refused = fleet.recover(&[&dir]);
     assert_eq!(refused.code, Some(2), "{}", refused.output());
     assert!(refused.output().contains("--damaged-log"), "{}", refused.output());
-    let made = fleet.recover(&[&dir, "--damaged-log", "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&[
+        &dir,
+        "--damaged-log",
+        "--to",
+        &new,
+        "--accept-loss",
+        "--no-sales",
+        "--yes",
+    ]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.set_on(3, "node.data_dir", &new);
     serve_recovered(&mut fleet, 3).await;
@@ -278,7 +288,7 @@ async fn recovery_is_refused_until_the_old_cluster_is_really_lost() {
     let [first, second] = [1, 2].map(|id| fleet.data_dir(id).display().to_string());
     let [new, other] = ["new", "other"].map(|name| fleet.dir().join(name).display().to_string());
     let refusal = |fleet: &Fleet, dir: &str| {
-        let refused = fleet.recover(&[dir, "--to", &other, "--accept-loss"]);
+        let refused = fleet.recover(&[dir, "--to", &other, "--accept-loss", "--no-sales", "--yes"]);
         assert_eq!(refused.code, Some(2), "{}", refused.output());
         assert!(!fs::exists(&other).expect("looked at"));
         assert!(!fs::exists(format!("{dir}/retired")).expect("looked at"));
@@ -301,7 +311,7 @@ async fn recovery_is_refused_until_the_old_cluster_is_really_lost() {
     .await;
 
     fleet.kill(2);
-    let made = fleet.recover(&[&first, "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&[&first, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     assert!(made.stderr.contains("all other nodes are gone for good"), "{}", made.output());
 
@@ -319,7 +329,7 @@ async fn node_that_answers_late_counts_as_running() {
     fleet.put_units("gig", 5).await;
     fleet.kill(2);
     fleet.freeze(1);
-    let recovery = Job::start(&fleet, "recover n2/data --to new --accept-loss");
+    let recovery = Job::start(&fleet, "recover n2/data --to new --accept-loss --no-sales --yes");
     pass(Duration::from_millis(1_500)).await;
     fleet.thaw(1);
     let refusal = recovery.exits(2).await;

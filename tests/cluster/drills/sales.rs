@@ -108,7 +108,15 @@ async fn export_goes_on_after_a_recovery_without_repeating_a_sale() {
     fleet.kill(1);
     let [from, to] =
         [fleet.data_dir(1), fleet.dir().join("new")].map(|it| it.display().to_string());
-    let recovered = fleet.recover(&[&from, "--to", &to, "--accept-loss", "--despite-majority"]);
+    let recovered = fleet.recover(&[
+        &from,
+        "--to",
+        &to,
+        "--accept-loss",
+        "--no-sales",
+        "--yes",
+        "--despite-majority",
+    ]);
     assert_eq!(recovered.code, Some(0), "{}", recovered.output());
     fleet.set_on(1, "node.data_dir", &to);
     fleet.start_node(1);

@@ -49,7 +49,7 @@ async fn regrouped_and_recovered_twins_answer_alike() {
     let mut past = Box::pin(SharedPast::write(&fleet)).await;
     let before = past.read_holds(&fleet).await;
     let mut answers = Vec::new();
-    let consent = "--accept-loss --despite-majority";
+    let consent = "--accept-loss --no-sales --yes --despite-majority";
     for (twin, first, second) in [("recover", consent, consent), ("regroup", "", "--shards 5")] {
         let mut own = Vec::new();
         for (at, stage) in STAGES.into_iter().enumerate() {
@@ -95,7 +95,7 @@ async fn start(fleet: &mut Fleet, verb: &str, stage: &str, flags: &str) {
             fleet.start_node(1);
             return fleet.wait_ready().await;
         }
-        "restore" => format!("restore {verb}-backup --accept-loss"),
+        "restore" => format!("restore {verb}-backup --accept-loss --no-sales --yes"),
         _ => format!("{verb} {verb}-restore {flags}"),
     };
     // A restore asks for a look at the linked items.

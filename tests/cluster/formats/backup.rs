@@ -144,7 +144,7 @@ async fn make_reopened() {
     fleet.put_item("pass", &json!({"total": 9, "sold_retention_ms": 400 * 86_400_000_u64})).await;
     exits(&fleet, "backup --to first", 0);
     fleet.kill(1);
-    report_of(&fleet, "restore first --to new --accept-loss", 0);
+    report_of(&fleet, "restore first --to new --accept-loss --no-sales --yes", 0);
     serve(&mut fleet, 1, "new").await;
     for item in ["mug", "pass"] {
         exits(&fleet, &format!("item resume {item}"), 0);

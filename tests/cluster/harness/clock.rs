@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use super::{Fleet, SOON, wait_for};
+use super::{Fleet, Plan, SOON, wait_for};
 use crate::skip::skip;
 
 /// The directories in which Debian and a build from source put the library.
@@ -32,6 +32,20 @@ impl Clock {
         let clock = Clock { library, file };
         clock.set(0);
         Some(clock)
+    }
+
+    /// Starts a cluster whose nodes each have a clock, which they read at every use.
+    pub(crate) async fn for_each_node(plan: Plan) -> Option<(Fleet, Vec<Clock>)> {
+        let mut fleet = Fleet::prepare(plan);
+        let mut clocks = Vec::new();
+        for id in fleet.ids() {
+            let clock = Clock::new(fleet.dir().join(format!("clock-{id}")))?;
+            clock.drive(&mut fleet, id);
+            fleet.environment_on(id, "FAKETIME_NO_CACHE", 1);
+            clocks.push(clock);
+        }
+        fleet.unite().await;
+        Some((fleet, clocks))
     }
 
     /// Returns the variables that make a process read this clock. Its monotonic time stays right.

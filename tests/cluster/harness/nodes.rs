@@ -94,6 +94,16 @@ impl Fleet {
         super::holdfast(&[&["recover", "--url", &urls.join(",")], arguments].concat())
     }
 
+    /// Waits until `holdfast status` at a node has this exit code and these words.
+    pub(crate) async fn status_says(&self, id: usize, code: i32, words: &str) {
+        wait_for(&format!("status exits {code} and says `{words}`"), SOON, async || {
+            let status = super::holdfast(&["status", "--url", &self.url(id)]);
+            let text = Vec::from_iter(status.stdout.split_whitespace()).join(" ");
+            (status.code == Some(code) && text.contains(words)).ok_or_else(|| status.output())
+        })
+        .await;
+    }
+
     /// Stops all running nodes with SIGTERM.
     pub(crate) async fn stop_all(&mut self) {
         self.running().into_iter().for_each(|id| self.terminate(id));

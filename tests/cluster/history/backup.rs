@@ -71,9 +71,9 @@ async fn encrypted_backup_restores_the_volumes_of_its_base_and_of_its_log() {
     // An interrupted attempt has left a part of its history.
     let new = shop.fleet.dir().join("new");
     fs::create_dir_all(new.join("history/shard-7")).expect("a directory");
-    shop.exits("restore backup -i key --to new --accept-loss", 2);
+    shop.exits("restore backup -i key --to new --accept-loss --no-sales --yes", 2);
     fs::write(new.join("identity.unfinished"), "").expect("written");
-    shop.exits("restore backup -i key --to new --accept-loss", 0);
+    shop.exits("restore backup -i key --to new --accept-loss --no-sales --yes", 0);
     assert_eq!(names_in(&shop.fleet, "new/history", ""), ["shard-0"]);
     Box::pin(returns_each_once(&mut shop)).await;
 
@@ -112,7 +112,10 @@ async fn backup_and_recovery_take_each_volume_from_any_good_copy() {
         fs::write(file, "damaged").expect("written");
     }
     lacks_first(&shop, "recover n1/data");
-    shop.exits("recover n1/data n2/data --to new --accept-loss --despite-majority", 0);
+    shop.exits(
+        "recover n1/data n2/data --to new --accept-loss --no-sales --yes --despite-majority",
+        0,
+    );
     Box::pin(returns_each_once(&mut shop)).await;
 }
 
@@ -141,9 +144,12 @@ async fn missing_volume_stops_no_command_and_comes_back_from_an_older_base() {
     shop.exits("doctor n1/data", 0);
     damage(&shop.volumes(1)[0]);
     lacks_first(&shop, "doctor n1/data");
-    lacks_first(&shop, "recover n1/data --to other --accept-loss --despite-majority");
+    lacks_first(
+        &shop,
+        "recover n1/data --to other --accept-loss --no-sales --yes --despite-majority",
+    );
     lacks_first(&shop, "doctor other");
-    lacks_first(&shop, "restore plain --to new --accept-loss");
+    lacks_first(&shop, "restore plain --to new --accept-loss --no-sales --yes");
     shop.exits("history restore backup -i key --to new", 0);
     Box::pin(returns_each_once(&mut shop)).await;
 }

@@ -18,7 +18,7 @@ async fn with_old_note(plan: Plan) -> Option<OldShop> {
     }
     shop.sell(1).await;
     if shop.clerk(1).grant("GET /admin/v1/limits", Value::Null).await["history_ms"] == 0 {
-        shop.exits("cluster limits --history off", 0);
+        shop.exits("cluster limits --history off --yes", 0);
     }
     shop.file_after(PAST_RETENTION).await;
     // Without history, only a new adjustment forgets old ones.

@@ -29,11 +29,11 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     has(&plan, json!({"limited": null, "unshipped": only("other/cap")}));
     assert!(shop.exits("history", 0).stdout.contains("nothing is filed"));
 
-    shop.exits("cluster limits --history 20d", 0);
+    shop.exits("cluster limits --history 20d --yes", 0);
     is_refused(&shop.fleet, shorten, 2, &["forgotten: 8", "--yes"]);
     assert!(!shop.exits("hold list mug", 0).stderr.contains("leaves out"));
 
-    let printed = shop.exits(&format!("{shorten} --history 3660d"), 0).stderr;
+    let printed = shop.exits(&format!("{shorten} --history 3660d --yes"), 0).stderr;
     for words in ["being filed: 8", "being forgotten: 0", "count as shipped: other/cap\n"] {
         assert!(printed.contains(words), "{words}: {printed}");
     }
@@ -60,7 +60,7 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     let kept = call("", "DELETE /admin/v1/history/0/0").gets(409, &shop.fleet, 1).await;
     assert_eq!(kept.text_of("reason"), "volume-is-lost");
 
-    shop.exits("cluster limits --history 400d", 0);
+    shop.exits("cluster limits --history 400d --yes", 0);
     is_refused(&shop.fleet, "cluster limits --history off", 2, &["forgotten: 3", "--yes"]);
     shop.finds_all(1).await;
     shop.exits("cluster limits --history off --yes", 0);

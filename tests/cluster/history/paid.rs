@@ -38,9 +38,9 @@ async fn file_of_nine_years_sells_nothing_twice_and_the_books_add_up() {
     shop.fleet.kill(1);
     let old = shop.fleet.data_dir(1).display().to_string();
     let line =
-        format!("recover {old} --to other --accept-loss --despite-majority --sales paid.csv");
+        format!("recover {old} --to other --accept-loss --yes --despite-majority --sales paid.csv");
     has(&report(&shop, &line, 0)["sales"], json!({"known": 7, "placed": 0}));
-    let restored = report(&shop, "restore backup --to new --accept-loss --sales paid.csv", 0);
+    let restored = report(&shop, "restore backup --to new --accept-loss --yes --sales paid.csv", 0);
     has(&restored["sales"], json!({"known": 6, "placed": 1, "shipped": 0}));
     Box::pin(serve(&mut shop.fleet, 1, "new")).await;
     assert_eq!(shop.records(1).await, 5);

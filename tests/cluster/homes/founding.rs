@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Till, exchange_of, reopen, tenant_on};
 use crate::access::call;
-use crate::backup::{checkpoint, exits, is_refused, report_of};
+use crate::backup::{checkpoint, exits, is_refused, report_of, writing_to};
 use crate::harness::{Fleet, Plan, SOON, place_line, wait_for};
 use crate::orders::{basket, order};
 
@@ -132,7 +132,7 @@ pub(super) async fn restore_and_recovery_keep_the_rule(fleet: &mut Fleet) {
         (2, "recovered", "recover restored --despite-majority"),
     ] {
         fleet.kill(1);
-        exits(fleet, &format!("{command} --accept-loss --to {dir}"), 0);
+        exits(fleet, &writing_to(dir, command), 0);
         let doctor = report_of(fleet, &format!("doctor {dir}"), 0);
         assert_eq!(json!([doctor["homes"], doctor["identity"]["format"]]), json!(["tenant", 2]));
         assert!(exits(fleet, &format!("doctor {dir}"), 0).stdout.contains("by tenant"));

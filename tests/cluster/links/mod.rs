@@ -80,7 +80,7 @@ async fn move_changes_both_totals_once_and_leaves_the_histories_alone() {
     exits(&us, "item create ticket --total 0", 0);
     is_refused(&eu, "item create ticket --total 101", 1, &["is linked", "--delta 1\n"]);
     exits(&eu, "item adjust ticket --delta 1", 0);
-    exits(&us, "item close ticket", 0);
+    exits(&us, "item close ticket --yes", 0);
     is_refused(&eu, &format!("{MOVE} --quantity 1"), 1, &["closed"]);
     assert_eq!(each(&eu, "status", 4, "total"), json!([66, 35]));
 }
@@ -109,7 +109,7 @@ async fn send_whose_link_died_is_in_transit_until_any_link_delivers_it() {
     assert_eq!(each(&eu, "run --once", 0, "total"), json!([88, 12]));
 
     // The new item must not get the twelve units again.
-    exits(&us, "item delete ticket", 0);
+    exits(&us, "item delete ticket --yes", 0);
     us.put_units("ticket", 0).await;
     assert_eq!(each(&eu, "run --once --low 0", 0, "total"), json!([88, 0]));
     assert!(exits(&eu, "link status regions.toml ticket", 0).stderr.contains("has sent 12"));
@@ -210,7 +210,8 @@ async fn restored_donor_stays_paused_and_pays_the_units_that_it_forgot() {
     serve(&mut eu, 1, "drill").await;
     assert_eq!(each(&eu, "run --once", 4, "total"), json!([90, 55]));
     eu.kill(1);
-    let told = exits(&eu, "restore backup --to restored --accept-loss", 4).output();
+    let told =
+        exits(&eu, "restore backup --to restored --accept-loss --no-sales --yes", 4).output();
     assert!(told.contains("link run --once"), "{told}");
     let resumable = std::fs::read_to_string(eu.dir().join("restored.resume.csv"));
     assert!(!resumable.unwrap_or_default().contains("ticket"));

@@ -187,8 +187,11 @@ async fn lose(fleet: &mut Fleet, region: usize, fate: RegionFate, cases: &[LinkC
     let rows = paid.iter().map(|(item, (key, units))| format!("{item},ann,{key},{units}\n"));
     let file = format!("item,buyer,key,quantity\n{}", rows.collect::<String>());
     std::fs::write(fleet.dir().join("paid.csv"), file).expect("written");
-    let report =
-        report_of(fleet, &format!("{verb} old --to new --accept-loss --sales paid.csv"), code);
+    let report = report_of(
+        fleet,
+        &format!("{verb} old --to new --accept-loss --yes --sales paid.csv"),
+        code,
+    );
     serve(fleet, 1, "new").await;
 
     assert_eq!(report["sales"]["unfit"], json!([]));

@@ -69,7 +69,7 @@ async fn moving_and_closing_names_the_stranded_units_and_the_way_to_sell_them() 
     assert!(!exits(&eu, &format!("{MOVE} --quantity 1"), 0).stderr.contains("link retire"));
     assert!(exits(&eu, &format!("{MOVE} --quantity 99"), 0).stderr.contains("link retire"));
     assert_eq!(each(&eu, "run --once", 0, "free"), json!([5, 95]));
-    let closed = exits(&eu, "item close ticket", 0).stderr;
+    let closed = exits(&eu, "item close ticket --yes", 0).stderr;
     assert!(closed.contains("its 5 free units") && closed.contains("link retire"), "{closed}");
 
     let remedy = "item adjust ticket --delta -5";

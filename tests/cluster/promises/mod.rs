@@ -6,7 +6,7 @@
 mod collapse;
 pub(crate) mod escrow;
 mod majority;
-mod old_copy;
+pub(crate) mod old_copy;
 mod old_data;
 mod order;
 mod pause;

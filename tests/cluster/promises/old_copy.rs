@@ -7,12 +7,12 @@ use serde_json::json;
 use crate::harness::{Fleet, Plan, SOON, copy_dir, holdfast, wait_for};
 use crate::identity::{no_quorum_comes_about, sell};
 
-const LEADER: usize = 1;
-const COPIED: usize = 2;
-const LAGGING: usize = 3;
+pub(crate) const LEADER: usize = 1;
+pub(crate) const COPIED: usize = 2;
+pub(crate) const LAGGING: usize = 3;
 
 /// Copies a follower's directory, and then sells all five tickets without the lagging node.
-async fn sell_out_after_a_copy(fleet: &mut Fleet, is_copied_running: bool) {
+pub(crate) async fn sell_out_after_a_copy(fleet: &mut Fleet, is_copied_running: bool) {
     fleet.put_units("ticket", 5).await;
     fleet.make_leader(LEADER).await;
     fleet.settle().await;
@@ -30,12 +30,24 @@ async fn sell_out_after_a_copy(fleet: &mut Fleet, is_copied_running: bool) {
     sell(fleet, LEADER, 5).await;
 }
 
-fn put_back(fleet: &mut Fleet) {
+pub(crate) fn put_back(fleet: &mut Fleet) {
     let copy = fleet.dir().join("snapshot");
-    fleet.kill(COPIED);
+    if fleet.running().contains(&COPIED) {
+        fleet.kill(COPIED);
+    }
     fs::remove_dir_all(fleet.data_dir(COPIED)).expect("the volume goes");
     fs::rename(&copy, fleet.data_dir(COPIED)).expect("the snapshot takes its place");
     fleet.start_node(COPIED);
+}
+
+/// Waits until the old copy and the lagging node sell a ticket again.
+pub(crate) async fn sell_again(fleet: &Fleet) {
+    let second = json!({"quantity": 1, "buyer": "second"});
+    wait_for("the copy sells", SOON, async || {
+        let answer = fleet.place(LAGGING, "ticket", "second", &second).await;
+        if answer.status < 300 { Ok(()) } else { Err(answer.status.to_string()) }
+    })
+    .await;
 }
 
 async fn sell_out_and_put_back(fleet: &mut Fleet, is_copied_running: bool) {
@@ -70,7 +82,8 @@ async fn old_copy_completes_no_majority_and_recover_still_reads_it() {
     fleet.kill_all(&[COPIED, LAGGING]);
     let [copied, lagging] = [COPIED, LAGGING].map(|id| fleet.data_dir(id).display().to_string());
     let new = fleet.dir().join("recovered").display().to_string();
-    let recovered = fleet.recover(&[&copied, &lagging, "--to", &new, "--accept-loss"]);
+    let recovered =
+        fleet.recover(&[&copied, &lagging, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(recovered.code, Some(0), "{}", recovered.output());
 }
 
@@ -87,11 +100,7 @@ async fn snapshot_of_a_running_node_is_replaced_and_every_sale_stays() {
     fleet.join(4, LEADER, &token.expect("a token")).await;
     fleet.done(operation).await;
     fleet.kill(COPIED);
-    wait_for("all is well", SOON, async || {
-        let status = holdfast(&["status", "--url", &fleet.url(LEADER)]);
-        if status.code == Some(0) { Ok(()) } else { Err(status.output()) }
-    })
-    .await;
+    fleet.status_says(LEADER, 0, "").await;
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 5);
 }
 
@@ -105,26 +114,16 @@ async fn witness_that_returns_too_late_keeps_its_sales_and_says_so() {
     put_back(&mut fleet);
     fleet.start_node(LAGGING);
     fleet.wait_up(LAGGING).await;
-    let second = json!({"quantity": 1, "buyer": "second"});
-    wait_for("the copy sells", SOON, async || {
-        let answer = fleet.place(LAGGING, "ticket", "second", &second).await;
-        if answer.status < 300 { Ok(()) } else { Err(answer.status.to_string()) }
-    })
-    .await;
+    sell_again(&fleet).await;
 
     fleet.thaw(witness);
     fleet.says_why(COPIED).await;
-    wait_for("status names the lost sales", SOON, async || {
-        let status = holdfast(&["status", "--url", &fleet.url(witness)]);
-        let text = Vec::from_iter(status.stdout.split_whitespace()).join(" ");
-        let is_named = text.contains("node 1 has sales that its leader");
-        if is_named && status.code == Some(3) { Ok(()) } else { Err(status.output()) }
-    })
-    .await;
+    fleet.status_says(witness, 3, "node 1 has sales that its leader").await;
 
     fleet.kill_all(&[witness, COPIED, LAGGING]);
     let other_side = fleet.data_dir(LAGGING).display().to_string();
     let new = fleet.dir().join("recovered").display().to_string();
-    let recovered = fleet.recover(&[&other_side, "--to", &new, "--accept-loss"]);
+    let recovered =
+        fleet.recover(&[&other_side, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
     assert_eq!(recovered.code, Some(0), "{}", recovered.output());
 }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{ann_orders, lines_in, markets};
-use crate::backup::{command_in, exits, report_of, serve};
+use crate::backup::{command_in, exits, report_of, serve, writing_to};
 use crate::changes::clerk::{Clerk, lines_of, says, units};
 use crate::harness::{Fleet, Plan, SOON, finish, wait_for};
 use crate::history::{self, OldShop};
@@ -83,7 +83,7 @@ async fn lost_order_and_its_change_come_back_once_in_their_region() {
     let header = "item,buyer,key,quantity,as_order,order_reference";
     fs::write(fleet.dir().join("bare.csv"), format!("{header}\ncam,ann,lost,3,yes,\n"))
         .expect("ok");
-    let warned = exits(&fleet, "restore backup --sales bare.csv --to bare --accept-loss", 0);
+    let warned = exits(&fleet, "restore backup --sales bare.csv --to bare --accept-loss --yes", 0);
     assert!(warned.output().contains("without a `region`"), "{}", warned.output());
 
     let greedy = format!("{header},region\ncam,bob,greedy,7,yes,,us\n");
@@ -94,8 +94,7 @@ async fn lost_order_and_its_change_come_back_once_in_their_region() {
     let rows = format!("{header},region\ncam,ann,kept,1,yes,,us\ncam,ann,lost,3,yes,,us\n");
     fs::write(fleet.dir().join("paid.csv"), rows).expect("written");
     for (dir, source) in [("offline", "--sales paid.csv"), ("online", "")] {
-        let restored =
-            exits(&fleet, &format!("restore backup {source} --to {dir} --accept-loss"), 0);
+        let restored = exits(&fleet, &writing_to(dir, &format!("restore backup {source}")), 0);
         assert!(!restored.output().contains("without a `region`"), "{}", restored.output());
         serve(&mut fleet, 1, dir).await;
         exits(&fleet, "sales record --from paid.csv", 0);

@@ -25,12 +25,12 @@ async fn file_appears_only_after_its_end_is_stored_and_then_keeps_its_rows() {
     let (fleet, mut books) = shop().await;
     books.export("", 0);
     sell_to(&fleet, "ann").await;
-    // Every write to this device fails as on a full disk.
+    // The next state cannot be written.
     let temporary = books.dir.join(format!("{STATE}.tmp"));
-    std::os::unix::fs::symlink("/dev/full", &temporary).expect("a link");
-    books.is_refused("", 2, &[STATE, "the disk is full"]);
+    fs::create_dir(&temporary).expect("an obstacle");
+    books.is_refused("", 2, &[STATE]);
     assert!(books.visible().is_empty());
-    fs::remove_file(temporary).expect("removed");
+    fs::remove_dir(temporary).expect("removed");
     sell_to(&fleet, "bob").await;
     books.export("", 0);
 

@@ -6,6 +6,7 @@
 mod access;
 mod batch_placement;
 mod bundles;
+mod calendar;
 mod capacity;
 mod cart_model;
 mod cart_recovery;

@@ -87,8 +87,8 @@ async fn refuse_exposure(state: &HttpState, call: &HttpCall) -> Result<(), HttpE
         return Ok(());
     }
     let detail = format!(
-        "Node {nodes} listens beyond the loopback, so anyone who reaches it would have full \
-         rights. If you mean that, restart each such node with `serve --insecure` first."
+        "These nodes listen beyond the loopback: {nodes}. Anyone who reaches one would have full \
+         rights. If you mean that, restart each with `serve --insecure` first."
     );
     Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("exposed"))
 }

@@ -33,7 +33,8 @@ pub(crate) struct NodeAlert {
     /// The remedy, with a command where possible.
     pub act: String,
     /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner`,
-    /// `short-disk`, `short-memory`, `awaits-upgrade`, `ledger-time` or `other`. Kinds may be added.
+    /// `short-disk`, `short-memory`, `awaits-upgrade`, `ledger-time` or `other`. Kinds may be
+    /// added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.

@@ -18,7 +18,7 @@ use crate::raft::Acknowledged;
 use crate::storage::{Disk, LogPosition, if_exists};
 
 /// The uuid of the witness's own log, and its evidence.
-type EvidenceFile = RecordFile<([u8; 16], Evidence)>;
+type EvidenceFile = RecordFile<([u8; 16], WitnessEvidence)>;
 
 const FILES: [EvidenceFile; 2] = [
     RecordFile::new("evidence.a", 0x0409, 16 << 20),
@@ -27,7 +27,7 @@ const FILES: [EvidenceFile; 2] = [
 
 /// All that a witness knows, by shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Evidence(pub(crate) BTreeMap<ShardId, ShardEvidence>);
+pub(crate) struct WitnessEvidence(pub(crate) BTreeMap<ShardId, ShardEvidence>);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ShardEvidence {
@@ -36,8 +36,8 @@ pub(crate) struct ShardEvidence {
     pub(crate) of_members: BTreeMap<NodeId, Acknowledged>,
 }
 
-impl Evidence {
-    pub(crate) fn merge(&mut self, other: &Evidence) {
+impl WitnessEvidence {
+    pub(crate) fn merge(&mut self, other: &WitnessEvidence) {
         for (shard, other) in &other.0 {
             let own = self.0.entry(*shard).or_default();
             own.committed = own.committed.max(other.committed);
@@ -59,11 +59,11 @@ pub(crate) struct EvidenceFiles {
 impl EvidenceFiles {
     /// Reads the evidence, and returns it with the turn of the next write. That write goes to the
     /// file that has less.
-    pub(crate) fn read(&self) -> (Evidence, usize) {
+    pub(crate) fn read(&self) -> (WitnessEvidence, usize) {
         let [first, second] =
             FILES.each_ref().map(|file| match file.read(&*self.disk, &self.dir) {
                 Ok(Some((log_uuid, evidence))) if log_uuid == self.log_uuid => evidence,
-                Ok(Some(_) | None) | Err(_) => Evidence::default(),
+                Ok(Some(_) | None) | Err(_) => WitnessEvidence::default(),
             });
         let mut all = second;
         all.merge(&first);
@@ -72,7 +72,7 @@ impl EvidenceFiles {
     }
 
     /// Overwrites and syncs the file of this turn.
-    pub(crate) fn write(&self, turn: usize, evidence: &Evidence) -> io::Result<()> {
+    pub(crate) fn write(&self, turn: usize, evidence: &WitnessEvidence) -> io::Result<()> {
         let RecordFile { name, kind, .. } = FILES[turn % FILES.len()];
         let payload = codec::encode(&(self.log_uuid, evidence)).map_err(io::Error::other)?;
         let bytes = codec::seal(kind, FORMAT_VERSION, &payload);
@@ -102,9 +102,11 @@ mod tests {
     use super::*;
     use crate::storage::SimDisk;
 
-    fn committed_up_to(index: u64) -> Evidence {
+    fn committed_up_to(index: u64) -> WitnessEvidence {
         let committed = Some(LogPosition { index: LogIndex(index), ..LogPosition::default() });
-        Evidence([(ShardId(0), ShardEvidence { committed, ..ShardEvidence::default() })].into())
+        WitnessEvidence(
+            [(ShardId(0), ShardEvidence { committed, ..ShardEvidence::default() })].into(),
+        )
     }
 
     #[test]
@@ -120,6 +122,6 @@ mod tests {
         disk.flip(Path::new("data/evidence.a"), 20, 1);
         assert_eq!(files.read(), (committed_up_to(6), 0));
         let of_another_log = EvidenceFiles { log_uuid: [2; 16], ..files };
-        assert_eq!(of_another_log.read().0, Evidence::default());
+        assert_eq!(of_another_log.read().0, WitnessEvidence::default());
     }
 }

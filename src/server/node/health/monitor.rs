@@ -17,7 +17,7 @@ use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, watch_space};
 use super::full_memory::{MemoryThreshold, watch_memory};
 use super::links::watch_links;
-use super::lost_files::watch_files;
+use super::lost_files::{watch_checkpoints, watch_files};
 use super::witness::{keep_evidence, watch_witnesses};
 use crate::config::NodeConfig;
 use crate::node::controller::{NodeController, StopReason};
@@ -126,6 +126,8 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     main_thread(Box::pin(vital::task("the health watch", health)));
     let files = watch_files(Arc::downgrade(controller), running.log.open_files());
     main_thread(Box::pin(vital::task("the file watch", files)));
+    let checkpoints = watch_checkpoints(Arc::downgrade(controller));
+    main_thread(Box::pin(vital::task("the checkpoint watch", checkpoints)));
     let evidence = keep_evidence(live.clone());
     main_thread(Box::pin(vital::task("the evidence", evidence)));
     let space = SpaceLimits::of(config);

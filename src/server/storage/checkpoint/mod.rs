@@ -402,6 +402,24 @@ impl Checkpoints {
         self.shared.run(turn, move |store| store.verify(turn)).await
     }
 
+    /// Gives up the newest checkpoints whose files are gone or cut. Returns whether there were any.
+    pub(crate) async fn give_up_removed(&self) -> bool {
+        let mut has_lost = false;
+        while let Some((turn, header)) = self.current() {
+            let reason = match self.shared.run(turn, move |store| store.look(turn)).await {
+                Ok(AtRest::Empty) => "it was removed while this node ran".to_owned(),
+                Ok(AtRest::Damaged(reason)) => reason,
+                Ok(AtRest::Closed { .. }) | Err(_) => break,
+            };
+            // A database that is no longer current may be open for writing.
+            if self.current().is_some_and(|(_, now)| Arc::ptr_eq(&now, &header)) {
+                self.shared.failed(turn, PageError::Damaged(reason));
+                has_lost = true;
+            }
+        }
+        has_lost
+    }
+
     /// Durably marks a database as damaged, for example after a digest mismatch.
     ///
     /// # Errors

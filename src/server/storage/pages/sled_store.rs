@@ -165,6 +165,10 @@ impl PageStore for SledPages {
     fn begin(&self, turn: Turn, whole: bool) -> Result<Box<dyn PageWriter>, PageError> {
         let database = self.database(turn);
         if whole {
+            if !self.dir.exists() {
+                fs::DirBuilder::new().mode(0o700).create(&self.dir)?;
+                sync_parent(&self.dir)?;
+            }
             self.clear(turn)?;
             fs::create_dir(&database)?;
         } else {

@@ -67,11 +67,14 @@ async fn backup_needs_its_scope_and_a_restore_trusts_no_old_token_and_reuses_no_
     exits(&fleet, "backup verify backup", 0);
 
     // Without credentials the command cannot see that the cluster sells, and still refuses.
-    exits(&fleet, "restore backup --to new --accept-loss", 2);
+    exits(&fleet, "restore backup --to new --accept-loss --no-sales --yes", 2);
     fleet.kill(1);
     let until = open["to"].as_str().expect("a time");
-    let early =
-        report_of(&fleet, &format!("restore backup --to early --accept-loss --until {until}"), 0);
+    let early = report_of(
+        &fleet,
+        &format!("restore backup --to early --accept-loss --no-sales --yes --until {until}"),
+        0,
+    );
     assert_eq!(early["backup"]["base"], open["file"]);
     serve(&mut fleet, RESTORED, "early").await;
     call("", "GET /v1/items").gets(401, &fleet, RESTORED).await;
@@ -79,7 +82,7 @@ async fn backup_needs_its_scope_and_a_restore_trusts_no_old_token_and_reuses_no_
 
     for dir in ["one", "two"] {
         let file = base["file"].as_str().expect("a path");
-        exits(&fleet, &format!("restore {file} --to {dir} --accept-loss"), 0);
+        exits(&fleet, &format!("restore {file} --to {dir} --accept-loss --no-sales --yes"), 0);
         serve(&mut fleet, RESTORED, dir).await;
         for (token, reason) in [(&seller, "suspended"), (&keeper, "suspended"), (&newer, "unknown")]
         {

@@ -32,7 +32,12 @@ async fn closed_copy_shows_a_deleted_item_sells_nothing_and_sends_no_webhook() {
     .await;
     job.catch_up().await;
 
-    is_refused(&fleet, "restore backup --to new --accept-loss --again", 2, &["alive", "--closed"]);
+    is_refused(
+        &fleet,
+        "restore backup --to new --accept-loss --no-sales --yes --again",
+        2,
+        &["alive", "--closed"],
+    );
     assert_eq!(names_in(&fleet, ".", "new"), [""; 0]);
     exits(&fleet, "restore backup --to latest --closed", 0);
     serve(&mut fleet, COPY, "latest").await;

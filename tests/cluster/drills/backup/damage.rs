@@ -34,7 +34,7 @@ const DAMAGES: [(&str, Damage); 8] = [
 fn both_refuse(fleet: &Fleet, name: &str) {
     let before = names_in(fleet, ".", "");
     is_refused(fleet, "backup verify backup", 1, &[name]);
-    is_refused(fleet, "restore backup --to new --accept-loss", 2, &[name]);
+    is_refused(fleet, "restore backup --to new --accept-loss --no-sales --yes", 2, &[name]);
     assert_eq!(names_in(fleet, ".", ""), before);
 }
 
@@ -83,7 +83,7 @@ async fn damaged_backup_is_named_and_is_restored_only_up_to_the_damage() {
             if *name == base {
                 is_refused(
                     &fleet,
-                    "restore backup --to new --accept-loss --damaged-log",
+                    "restore backup --to new --accept-loss --no-sales --yes --damaged-log",
                     2,
                     &[name],
                 );
@@ -96,7 +96,7 @@ async fn damaged_backup_is_named_and_is_restored_only_up_to_the_damage() {
     }
     fs::remove_file(fleet.dir().join(&log)).expect("removed");
     both_refuse(&fleet, &all[at + 1]);
-    exits(&fleet, "restore backup --to new --accept-loss --damaged-log", 4);
+    exits(&fleet, "restore backup --to new --accept-loss --no-sales --yes --damaged-log", 4);
     serve(&mut fleet, 1, "new").await;
     assert_eq!(fleet.audit("gig").await.number_of("sold"), 3);
 

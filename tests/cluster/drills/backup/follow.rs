@@ -68,7 +68,7 @@ async fn job_follows_through_kills_and_its_files_restore_every_feature() {
     exits(&fleet, "backup verify backup", 0);
     let has_doubts = report_of(&fleet, "restore backup", 4)["left"]["doubts"][0].is_object();
     let code = if has_doubts { 4 } else { 0 };
-    let report = report_of(&fleet, "restore backup --to new --accept-loss", code);
+    let report = report_of(&fleet, "restore backup --to new --accept-loss --no-sales --yes", code);
     serve(&mut fleet, 1, "new").await;
     workload.turn_to(vec![fleet.http(1)]);
     Box::pin(workload.judge_recovery(&safe, &report)).await;

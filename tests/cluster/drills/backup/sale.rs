@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::backup::{Job, exits, report_of, serve};
+use crate::backup::{Job, exits, report_of, serve, writing_to};
 use crate::harness::{Answer, Fleet, Plan, SOON, pass, place_line, wait_for};
 
 /// The node that serves each new directory.
@@ -243,7 +243,7 @@ async fn no_unit_has_two_buyers_after_a_restore_or_a_recovery_with_the_paid_sale
         ("oversold", "restore backup"),
     ] {
         // A cart that the mark has split needs a decision unless the file has its lines.
-        let line = format!("{source} --to {dir} --accept-loss");
+        let line = writing_to(dir, source);
         let dry = report_of(&fleet, source, 4);
         let is_in_doubt = dir == "oversold" && dry["left"]["doubts"][0].is_object();
         let report = report_of(&fleet, &line, if is_in_doubt { 4 } else { 0 });

@@ -29,10 +29,12 @@ async fn stock_keeping_survives_a_restore_and_then_a_recovery() {
     Box::pin(add_records(&fleet, 0)).await;
     let reads = note_reads(&fleet, 1, false).await;
     exits(&fleet, "backup --to backup", 0);
-    let recover = "recover restored --to recovered --accept-loss --despite-majority";
-    for (line, dir) in
-        [("restore backup --to restored --accept-loss", "restored"), (recover, "recovered")]
-    {
+    let recover =
+        "recover restored --to recovered --accept-loss --no-sales --yes --despite-majority";
+    for (line, dir) in [
+        ("restore backup --to restored --accept-loss --no-sales --yes", "restored"),
+        (recover, "recovered"),
+    ] {
         fleet.kill(1);
         let told = exits(&fleet, line, 0).stderr;
         assert!(told.contains("1 tracked item") && told.contains("shipments"), "{told}");
@@ -91,7 +93,8 @@ async fn paid_sales_are_recorded_with_their_replacements_and_shipments_and_beyon
         "set,jo,k,1,,,,".to_owned(),
     ];
     fs::write(fleet.dir().join("paid.csv"), rows.join("\n")).expect("written");
-    let report = report_of(&fleet, "restore backup --to new --accept-loss --sales paid.csv", 4);
+    let report =
+        report_of(&fleet, "restore backup --to new --accept-loss --yes --sales paid.csv", 4);
     let (sales, doubts) = (&report["sales"], &report["left"]["doubts"]);
     let counts = ["known", "placed", "shipped", "released"].map(|name| &sales[name]);
     assert_eq!(json!(counts), json!([1, 5, 3, []]), "{sales}");

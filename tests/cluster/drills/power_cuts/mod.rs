@@ -154,11 +154,14 @@ async fn restored_and_recovered_directories_are_whole_or_absent() {
     fleet.kill(1);
     fs::create_dir(fleet.dir().join("prepared")).expect("a directory");
     for to in ["far/new", "prepared"] {
-        let line = format!("restore backup --to {to} --accept-loss");
+        let line = format!("restore backup --to {to} --accept-loss --no-sales --yes");
         survives(&fleet, &line, &["identity", "resume.csv", "books.csv"]);
     }
     let from = fleet.data_dir(1).canonicalize().expect("a directory");
-    let line = format!("recover {} --to again --accept-loss --despite-majority", from.display());
+    let line = format!(
+        "recover {} --to again --accept-loss --no-sales --yes --despite-majority",
+        from.display()
+    );
     survives(&fleet, &line, &["identity", "resume.csv", "books.csv"]);
 }
 

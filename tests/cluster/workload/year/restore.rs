@@ -126,9 +126,7 @@ impl Year {
         let mut line = format!("restore backup-{} --to {new} --accept-loss --yes", self.hour);
         let file = self.file_of(if way == PaidSales::File { paid } else { &[] }, refunded);
         fs::write(self.fleet.dir().join("paid.csv"), file).expect("written");
-        if way == PaidSales::File {
-            line += " --sales paid.csv";
-        }
+        line += if way == PaidSales::File { " --sales paid.csv" } else { " --no-sales" };
         let advice = self.run(&line);
         serve(&mut self.fleet, 1, &new).await;
         if way == PaidSales::Route {

@@ -188,6 +188,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         items.flat_map(|(key, _)| ledger.buckets_of(key.to_owned())).any(is)
     };
     vec![
+        ("a moved calendar", context.calendar_offset_ms != 0),
         ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held() > 0)),
         ("sales on a copy", bucket(&|it| it.key.home != shard && it.stock.sold() > 0)),
         ("a due hold", context.due.first().is_some_and(|first| first.0 <= now)),

@@ -109,6 +109,13 @@ impl Twins {
         let mut entry = kit::RuledBatch::new(SchemaVersion::NEWEST, now, commands);
         // Loads must meet unfinished clean-ups.
         entry.budget.forgotten_records = 3;
+        // The calendar steps now and then, and is right for most entries.
+        entry.calendar_offset_ms = match index.0 % 100 {
+            40 => Some(10_000),
+            70 => Some(-10_000),
+            55 | 85 => Some(0),
+            _ => None,
+        };
         let sums = movements::sums_of(&self.running);
         let [loaded, running] = [&mut self.loaded, &mut self.running].map(|ledger| {
             let (answers, mut events) = (ledger.apply_entry(index, &entry), Vec::new());

@@ -8,7 +8,7 @@
 //! The accused verifies the evidence and bars only itself. `raft/acknowledged.rs` has the rules,
 //! and shows why true evidence never condemns a healthy node.
 //!
-//! A *twin* gives false evidence: a copy of a member that has lived on elsewhere. So a node believes
+//! A *twin* gives false evidence: a copy of a member that has lived on elsewhere. So a node trusts
 //! only the answers to its own calls, which go to the members' recorded addresses. A call from a
 //! member only makes it ask. `stored.rs` has the further rules for evidence from before a restart.
 

@@ -4,7 +4,7 @@
 //! here. Two rules keep it from barring a healthy node:
 //!
 //! 1. Only a node that has not yet taken part asks for stored evidence. A later bar would prevent
-//!    nothing: its leader has refilled it, or there are two histories, which `raft/fork.rs` reports.
+//!    nothing: its leader has refilled it, or `raft/fork.rs` reports two histories.
 //! 2. A witness shows none to a node whose committed entries contradict its own. An old copy has a
 //!    part of the witness's history, and never another one.
 
@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Testimony, Witness};
-use crate::node::files::evidence::{Evidence, EvidenceFiles, ShardEvidence};
+use crate::node::files::evidence::{EvidenceFiles, ShardEvidence, WitnessEvidence};
 use crate::node::running::RunningNode;
 use crate::peer::{Link, PeerId, ReplyTo};
 use crate::raft::Group;
@@ -43,7 +43,7 @@ struct EvidenceRequest {
 pub(super) struct StoredEvidence {
     files: EvidenceFiles,
     /// The evidence of earlier processes.
-    recalled: Evidence,
+    recalled: WitnessEvidence,
     /// Locked for a whole write.
     written: tokio::sync::Mutex<WrittenEvidence>,
     /// The members whose stored evidence this node has verified.
@@ -51,7 +51,7 @@ pub(super) struct StoredEvidence {
 }
 
 struct WrittenEvidence {
-    evidence: Evidence,
+    evidence: WitnessEvidence,
     next_turn: usize,
     has_failed: bool,
 }
@@ -125,7 +125,7 @@ impl Witness {
             let of_members = group.acknowledgements.all();
             (group.shard(), ShardEvidence { committed: group.known_commit(), of_members })
         };
-        let mut evidence = Evidence(self.groups.iter().map(of_shard).collect());
+        let mut evidence = WitnessEvidence(self.groups.iter().map(of_shard).collect());
         evidence.merge(&written.evidence);
         if evidence == written.evidence {
             return;

@@ -12,9 +12,11 @@ mod memory;
 mod queue;
 mod quorum;
 
+use std::sync::Arc;
+
 use holdfast_ledger::{
     Adjust, Answer, Change, Command, Found, HoldId, KeyScope, Place as PlaceCommand, Query,
-    Receipt, Refusal, Release, SetMode,
+    Receipt, Refusal, Release, SetMode, UnixMs,
 };
 use tokio::sync::oneshot;
 
