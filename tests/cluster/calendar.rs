@@ -3,6 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
+use crate::backup::exits;
 use crate::harness::{Clock, Fleet, Plan, SOON, wait_for};
 
 const STEP_S: i64 = 8 * 3_600;
@@ -83,4 +84,18 @@ async fn sales_are_right_again_after_a_start_with_all_clocks_wrong() {
         fleet.confirm(1, hold.body["id"].as_str().expect("a hold"), "paid").await.status,
         200
     );
+}
+
+/// `status` said "last backup 0 ms ago" for as long as the step had been.
+#[tokio::test]
+async fn backup_under_a_wrong_clock_does_not_stay_fresh() {
+    let Some((fleet, clocks)) = Clock::for_each_node(Plan::new(1, 1)).await else { return };
+    let age = async || fleet.read(1, "/admin/v1/cluster").await.body["backup_age_ms"].as_u64();
+    clocks[0].set(STEP_S);
+    exits(&fleet, "backup --to early", 0);
+    clocks[0].set(0);
+    assert_eq!(age().await, None);
+    exits(&fleet, "backup --to backup", 0);
+    clocks[0].set(3_600);
+    assert!(age().await >= Some(3_600_000));
 }

@@ -17,8 +17,10 @@ pub(crate) const STORED_FILE: &str = "backed-up";
 pub(crate) const DUE_FILE: &str = "backup-due";
 const TIME_KIND: u16 = 0x0502;
 const TIME_VERSION: u16 = 1;
+/// A time that is further ahead than it can be, by this many ms, came from a wrong clock.
+const CLOCK_ERROR_MS_MAX: u64 = 60_000;
 
-/// A time that never goes back, and its file.
+/// A time that goes back only after a wrong clock, and its file.
 #[derive(Debug)]
 pub(super) struct ReportedTime {
     file: &'static str,
@@ -40,9 +42,10 @@ impl ReportedTime {
         let dir = source.parts.dir.clone();
         let file = self.file;
         let time = Arc::clone(&self.time);
-        // The worker runs one job at a time, so the file's time never goes back.
+        let latest = to.max(source.now());
+        // The worker runs one job at a time, so no older report overwrites the file.
         let store = move || {
-            if *time.lock() >= Some(to) {
+            if time.lock().is_some_and(|known| known >= to && !is_impossible(known, latest)) {
                 return Ok(());
             }
             *time.lock() = Some(to);
@@ -53,8 +56,17 @@ impl ReportedTime {
         source.worker.run(store).await?
     }
 
+    /// Returns whether the time is so far ahead that it says nothing about the past.
+    pub(super) fn is_impossible_at(&self, now: UnixMs) -> bool {
+        self.time.lock().is_some_and(|time| is_impossible(time, now))
+    }
+
     /// Returns how long ago the time was, or zero if it is still ahead.
     pub(super) fn age_at(&self, now: UnixMs) -> Option<Duration> {
         self.time.lock().map(|time| Duration::from_millis(now.0.saturating_sub(time.0)))
     }
+}
+
+fn is_impossible(time: UnixMs, latest: UnixMs) -> bool {
+    time.0 > latest.0.saturating_add(CLOCK_ERROR_MS_MAX)
 }

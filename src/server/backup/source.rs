@@ -167,7 +167,8 @@ impl BackupSource {
 
     /// Returns the time since the moment that the last stored backup covers, if there is one.
     pub(crate) fn age(&self) -> Option<Duration> {
-        self.stored.age_at(self.now())
+        let now = self.now();
+        self.stored.age_at(now).filter(|_| !self.stored.is_impossible_at(now))
     }
 
     /// Returns how late the next file of a following job is. Another job's base does not hide that.

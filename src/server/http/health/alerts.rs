@@ -18,7 +18,9 @@ use crate::webhook::WebhookState;
 
 /// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
-const SET_CLOCK: &str = "on that machine: chronyc makestep; the node can then lead again";
+/// The majority may be the wrong side.
+pub(super) const SET_CLOCK: &str = "compare every node's clock with a time server: chronyc \
+    tracking. On each machine that is wrong: chronyc makestep";
 
 /// A fault report.
 #[derive(Debug, Serialize, ToSchema)]

@@ -63,7 +63,7 @@ fn fork_alert(own: NodeId, progress: &ShardProgress) -> Option<NodeAlert> {
         "a node on an old copy elected that leader while this node was away, so units may have \
          sold twice. This replica no longer follows",
         format!(
-            "do not restart or replace node {own}. Stop all nodes, keep every directory, and \
+            "do not replace node {own}. Stop all nodes, keep every directory, and \
              recover as in docs/operating/failures.md#a-node-runs-on-an-old-copy"
         ),
     ))

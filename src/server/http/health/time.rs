@@ -3,7 +3,7 @@
 use holdfast_ledger::SchemaVersion;
 use jiff::SignedDuration;
 
-use super::alerts::{AlertKind, NodeAlert, warning};
+use super::alerts::{AlertKind, NodeAlert, SET_CLOCK, warning};
 use crate::service::NodeStatus;
 use crate::shard::TimeError;
 
@@ -34,8 +34,7 @@ fn calendar_alert(status: &NodeStatus, error: TimeError) -> NodeAlert {
             what,
             "a node contradicts those clocks, and may be the one that is right. The cluster sells \
              on its old time until all agree",
-            "compare every node's clock with a time server: chronyc tracking. On each machine that \
-             is wrong: chronyc makestep",
+            SET_CLOCK,
         );
     }
     let act = if status.schema.active < SchemaVersion::CALENDAR {

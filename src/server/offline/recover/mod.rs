@@ -392,7 +392,8 @@ impl ClusterRecovery {
             let paths = files.iter().map(|file| destination.write_file(file, &self.ledgers));
             let paths = paths.collect::<io::Result<Vec<_>>>()?;
             old.volumes.write(destination.path(), &self.ledgers, &self.missing, progress)?;
-            write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1).await?;
+            Box::pin(write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1))
+                .await?;
             if mark != Default::default() {
                 files::ACCESS.write(&RealDisk, destination.path(), &mark)?;
             }

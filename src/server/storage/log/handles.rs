@@ -31,7 +31,7 @@ pub struct NodeLog {
     shared: Arc<LogShared>,
     end: oneshot::Receiver<io::Result<()>>,
     options: LogOptions,
-    files: OpenLogFiles,
+    files: Box<OpenLogFiles>,
 }
 
 impl fmt::Debug for NodeLog {
@@ -71,7 +71,7 @@ impl NodeLog {
     ) -> Result<NodeLog, LogError> {
         let (log, shards) = Log::open(&disk, dir, uuid, &options)?;
         let queue = LogQueue::new(options.queue_bytes_max, options.queue_requests_max);
-        let files = log.open_files();
+        let files = Box::new(log.open_files());
         let (shared, end) =
             driver::start(log, shards, queue).map_err(|error| LogError::io(dir, error))?;
         Ok(NodeLog { shared, end, options, files })
@@ -91,7 +91,7 @@ impl NodeLog {
     }
 
     pub(crate) fn open_files(&self) -> OpenLogFiles {
-        self.files.clone()
+        OpenLogFiles::clone(&self.files)
     }
 
     /// Returns the syncs since the start, counted by duration.

@@ -59,7 +59,7 @@ async fn three_short_disks_finish_paid_orders_and_status_names_the_space_that_en
 
 #[tokio::test]
 async fn short_memory_finishes_paid_orders_and_fails_status_until_it_ends() {
-    let mut fleet = Fleet::prepare(Plan::new(3, 1).set("memory.used_percent_max", 85));
+    let mut fleet = Fleet::prepare(Plan::new(3, 1));
     let Some(limit) = MemoryLimit::unite(&mut fleet).await else { return };
     begin_checkouts(&fleet).await;
 
@@ -84,8 +84,8 @@ async fn short_memory_finishes_paid_orders_and_fails_status_until_it_ends() {
 }
 
 #[tokio::test]
-async fn high_memory_is_only_a_note_without_the_setting() {
-    let mut fleet = Fleet::prepare(Plan::new(3, 1));
+async fn high_memory_is_only_a_note_if_the_limit_is_turned_off() {
+    let mut fleet = Fleet::prepare(Plan::new(3, 1).set("memory.used_percent_max", 100));
     let Some(limit) = MemoryLimit::unite(&mut fleet).await else { return };
     fleet.put_units("mug", 1).await;
     limit.set(TINY);

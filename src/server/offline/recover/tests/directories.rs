@@ -46,7 +46,7 @@ async fn write_ledger(dir: &Path, node: u8, ledgers: Vec<Ledger>) {
     };
     let log_uuid = uuid_hex(&identity.log_uuid);
     let spec = MemberSpec { node: identity.node, log_uuid, ..MemberSpec::default() };
-    write_new(dir, &identity, &spec, ledgers, 1).await.expect("the directory is written");
+    Box::pin(write_new(dir, &identity, &spec, ledgers, 1)).await.expect("the directory is written");
     identity.create(&RealDisk, dir).expect("the identity is written");
 }
 
