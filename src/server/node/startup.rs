@@ -76,9 +76,7 @@ impl NodeStartup<'_> {
             PeerDirectory::new(self.members.iter().filter_map(member_of).collect_tree());
         let abstaining = Abstaining::default();
         let node = self.identity.node;
-        let (wall, offset_ms_max) = (parts.clock.clone(), config.clock.offset_ms_max);
-        let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
-        let clocks = Arc::new(clocks);
+        let clocks = self.new_clocks(&abstaining);
         let fitness = Fitness::new(node, ms(config.raft.pause_after_ms));
         let context = ShardContext {
             log: &log,
@@ -188,6 +186,13 @@ impl NodeStartup<'_> {
             Ok(Some(_) | None) => {}
             Err(error) => crate::warn!(%error, "the stored roster is ignored"),
         }
+    }
+
+    fn new_clocks(&self, abstaining: &Abstaining) -> Arc<Clocks> {
+        let node = self.identity.node;
+        let wall = self.controller.parts.clock.clone();
+        let offset_ms_max = self.controller.config.clock.offset_ms_max;
+        Arc::new(Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone()))
     }
 
     fn new_witness(&self, network: &Network, groups: &[Group]) -> Arc<Witness> {
