@@ -384,8 +384,8 @@ fn passes_have_exactly_their_parts_and_never_exceed_a_day_under_all_faults() {
 }
 
 /// Plays a scene of orders, and checks the floors that apply to any number of shards.
-fn play_orders(name: &str) -> Vec<Verdict> {
-    let runs = play_seeds(name, number("SIM_ORDER_SEEDS").unwrap_or(12));
+fn play_orders(name: &str, seeds: u64) -> Vec<Verdict> {
+    let runs = play_seeds(name, number("SIM_ORDER_SEEDS").unwrap_or(seeds));
     let again = stage::scene(name, 1, Trace::new(false)).expect("there is such a scene");
     assert_eq!(runs[0].hash, again.hash, "the same seed again");
     assert_reached(&runs, &["sold order", "short line", "paused line", "closed line"]);
@@ -401,20 +401,20 @@ fn play_orders(name: &str) -> Vec<Verdict> {
 
 #[test]
 fn orders_on_one_shard_are_whole_and_sell_once_under_all_faults() {
-    let runs = play_orders("orders");
+    let runs = play_orders("orders", 12);
     assert_reached(&runs, &["edit", "edit that beats a payment", "payment that beats an edit"]);
     assert_reached(&runs, &["late confirm", "exchange", "later item of `from`", "joint move"]);
 }
 
 #[test]
 fn orders_across_shards_are_whole_and_sell_once_under_all_faults() {
-    let runs = play_orders("orders-across-shards");
+    let runs = play_orders("orders-across-shards", 12);
     assert_reached(&runs, &["gathering order", "end of an incomplete order"]);
 }
 
 #[test]
 fn orders_of_a_shop_are_whole_and_sell_once_beside_a_spread_line_under_all_faults() {
-    let runs = play_orders("orders-in-a-shop");
+    let runs = play_orders("orders-in-a-shop", 18);
     assert_reached(&runs, &["edit", "late confirm", "exchange", "joint move", "gathering order"]);
 }
 
