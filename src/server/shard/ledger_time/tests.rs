@@ -69,7 +69,8 @@ fn ledger_time_does_not_lose_the_time_of_the_commits() {
     run(async {
         let begin = runtime::now();
         let mut source = StampSource::default();
-        let (mut applied, mut stamped) = (at(0), Some((at(0), begin)));
+        let mut applied = at(0);
+        let mut stamped = Some((at(0), begin));
         for entry in 0..1_000 {
             // Each entry is proposed just as the previous one is applied.
             let now = begin + Duration::from_micros(2_500 * entry);
@@ -148,7 +149,8 @@ fn without_a_majority_of_clocks_time_goes_on_by_the_monotonic_clock_alone() {
 /// An election does not restart a deadline. Covers etcd-io/etcd #13294.
 #[test]
 fn a_new_leader_continues_ledger_time_where_the_old_one_was() {
-    let (mut old, mut new) = (StampSource::default(), StampSource::default());
+    let mut old = StampSource::default();
+    let mut new = StampSource::default();
     let begun = crate::runtime::now();
     let stamped = Some((at(0), begun));
     let stamp = old.time(leader(1), later(begun, 9_000), at(0), stamped, None);

@@ -51,7 +51,8 @@ mod tests {
     fn removed_or_replaced_file_is_found() {
         for name in ["0000000000000001.seg", FILE_NAME] {
             let dir = tempfile::tempdir().expect("a directory");
-            let (path, copy) = (dir.path().join(name), dir.path().join("copy"));
+            let path = dir.path().join(name);
+            let copy = dir.path().join("copy");
             let options =
                 LogOptions { segment_bytes: 4_096, payload_bytes_max: 512, ..Default::default() };
             let log = NodeLog::create(Arc::new(RealDisk), dir.path(), [1; 16], options);
