@@ -9,7 +9,7 @@ use holdfast_server::offline::recover::{
 use serde_json::json;
 
 use super::output::format::{counted, exact_span, listed};
-use super::output::{Console, progress, rows};
+use super::output::{Console, progress, prompt, rows};
 use super::recover::outcome::{self, NewCluster};
 use super::recover::survey::OldClusterSurvey;
 use super::{CliError, GlobalArgs};
@@ -36,6 +36,9 @@ pub(super) struct RegroupArgs {
     /// Number of shards, at least as many as now. Default: the same, and at least 4.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
+    /// Do not ask. A script needs this.
+    #[arg(long, short, requires = "to")]
+    yes: bool,
     /// Accept that webhooks lose the events that they have not delivered.
     #[arg(long)]
     accept_gap: bool,
@@ -80,6 +83,9 @@ impl RegroupArgs {
 
         if !self.again {
             refuse_second_recovery(&left.given_up, &to)?;
+        }
+        if !self.yes {
+            prompt::confirm(console, "The old cluster can never start again. Regroup?")?;
         }
         let bar = progress::bar(0, "moving the items");
         let doubts = left.doubts.len();

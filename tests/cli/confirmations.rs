@@ -73,6 +73,15 @@ fn removing_a_webhook_needs_yes() {
     assert_eq!(requests, ["GET /v1/webhooks/w", "DELETE /v1/webhooks/w"]);
 }
 
+#[test]
+fn raising_the_schema_version_needs_yes() {
+    let node = Scripted::start(vec![answer(200, r#"{"done": "raised"}"#)]);
+    assert!(stderr(&node.url(), "cluster upgrade", 2).contains("add --yes"));
+    assert!(node.got().is_empty());
+    stderr(&node.url(), "cluster upgrade --yes", 0);
+    assert_eq!(node.got()[0].line, "POST /admin/v1/cluster/upgrade");
+}
+
 /// `restore` without `--sales` reopened a shop that granted 9 of 5.
 #[test]
 fn restore_and_recover_need_the_paid_sales_or_the_word_that_there_are_none() {

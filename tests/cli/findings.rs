@@ -65,6 +65,18 @@ fn twin_in_the_last_row_stops_all_rows_before_it() {
 }
 
 #[test]
+fn twin_of_an_item_is_not_created_unasked() {
+    let url = shop();
+    run(&url, "item create t-shirt --total 10", 0);
+    let refusal = run(&url, "item create T_Shirt --total 10", 2);
+    assert!(refusal["error"].to_string().contains("--accept twins"), "{refusal}");
+    assert_eq!(totals(&url), "t-shirt=10");
+    run(&url, "item create T_Shirt --total 4 --accept twins", 0);
+    run(&url, "item create T_Shirt --total 4", 0);
+    assert_eq!(totals(&url), "T_Shirt=4 t-shirt=10");
+}
+
+#[test]
 fn each_kind_is_accepted_by_its_own_name() {
     let url = shop();
     let file = format!("{DRAFT}B-1,4006381333931,active\n");

@@ -16,7 +16,7 @@ fn no_command_succeeds_on_an_answer_that_is_not_from_a_node() {
         "ready --live",
         "status",
         "audit",
-        "cluster upgrade",
+        "cluster upgrade --yes",
         "cluster upgrade --dry-run",
         "cluster limits",
         "node list",
@@ -49,7 +49,8 @@ fn no_command_succeeds_on_an_answer_that_is_not_from_a_node() {
 #[test]
 fn every_request_keeps_the_path_of_the_url() {
     for path in ["/staging", "/staging/", "/eu/staging"] {
-        for line in ["item adjust mug --delta 100", "item pause mug", "ready", "cluster upgrade"] {
+        for line in ["item adjust mug --delta 100", "item pause mug", "ready", "cluster upgrade -y"]
+        {
             let refusals = (0..9).map(|_| scripted::problem(403, "forbidden"));
             let gateway = Scripted::start(refusals.collect());
             holdfast(&format!("{}{path}", gateway.url()), line);

@@ -126,6 +126,15 @@ fn renamed_section_is_not_created_unasked() {
 }
 
 #[test]
+fn renumbered_section_of_a_whole_plan_is_not_created_unasked() {
+    let url = hall();
+    let seats = |name: &str| section(name, json!({"numbers": [1, 4]}));
+    apply(&url, json!([seats("old"), seats("101")]), 0);
+    let objection = apply_twin(&url, &json!([seats("old"), seats("102")]));
+    assert!(objection.contains(r#""102" has seats of "101""#), "{objection}");
+}
+
+#[test]
 fn further_section_needs_no_flag() {
     let url = hall();
     let seats = |name: &str, last: u32| section(name, json!({"numbers": [1, last]}));

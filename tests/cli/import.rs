@@ -199,7 +199,7 @@ fn export_keeps_formulas_as_text_and_imports_as_itself() {
     let (url, copy) = (shop(), shop());
     let names = ["=1+1", "'=1+1", "'tis", "＠a", "00123", "1E+5", "total", "\"a,b;c\"", "=\"x\""];
     for name in names {
-        run(&url, &format!("item create {name} --total 5 --metadata a=b;=1"), 0);
+        run(&url, &format!("item create {name} --total 5 --metadata a=b;=1 --accept twins"), 0);
     }
     import_despite(&copy, "twins", &[], &export(&url, "comma"));
     assert_eq!(run(&copy, "item export", 0), run(&url, "item export", 0));

@@ -30,6 +30,7 @@ pub(super) use self::founding::{FoundingChoice, HomesArgs, SHOP_ABILITIES, lacki
 use self::plan::{InitPlan, load_or_create};
 use super::output::format::listed;
 use super::output::progress::spinner;
+use super::output::prompt;
 use super::request::send;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
@@ -56,6 +57,9 @@ Safe to repeat: the plan file keeps the cluster's identity between runs.")]
         /// Show the planned change or its obstacles without changing anything.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask. A script needs this.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Show or change the items of each shard, the retention and the history, while selling.
     #[command(after_help = "Examples:
@@ -91,7 +95,10 @@ impl ClusterVerb {
         let init = match self {
             ClusterVerb::Init(init) => init,
             ClusterVerb::Limits(limits) => return limits.run(&global).await,
-            ClusterVerb::Upgrade { dry_run } => {
+            ClusterVerb::Upgrade { dry_run, yes } => {
+                if !dry_run && !yes {
+                    prompt::confirm(console, "No older build can run afterwards. Upgrade?")?;
+                }
                 let path = format!("{UPGRADE}{}", if dry_run { "?dry_run=true" } else { "" });
                 console.object(&send(&global.client()?, Method::POST, &path, None).await?);
                 return Ok(());

@@ -22,5 +22,5 @@ pub(super) fn refuse_barcode(
 ) -> Result<(), CliError> {
     let Some(units) = units.filter(|units| is_like_barcode(*units)) else { return Ok(()) };
     let text = format!("{flag} {units} looks like a barcode, and not like a number of units");
-    accepted.objection(&FindingKind::Barcodes.note(text)).map(CliError::Usage).map_or(Ok(()), Err)
+    accepted.require(Some(FindingKind::Barcodes.note(text)))
 }

@@ -13,11 +13,11 @@ use serde_json::{Map, Value, json};
 
 use super::barcodes::refuse_barcode;
 use super::collapse::spread_note;
-use super::findings::AcceptedFindings;
+use super::findings::{AcceptedFindings, FindingKind};
 use super::includes::spelled;
 use super::outline::{ForcedPause, decode_item, is_on_one_shard, is_spread};
 use super::rules::RuleArgs;
-use super::{find, floors, layout, mode};
+use super::{find, floors, layout, lookalikes, mode};
 use crate::CliError;
 use crate::link::regions::links_of;
 use crate::output::advice::shell_quote;
@@ -74,7 +74,7 @@ impl CreateArgs {
         body.extend(self.buckets.map(|buckets| ("buckets".to_owned(), json!(buckets))));
         body.extend((!regions.is_empty()).then(|| ("regions".to_owned(), regions.into())));
         self.rules.write_into(&mut body);
-        let created = create(client, console, &self.item, body.into()).await?;
+        let created = create(client, console, &self.item, body.into(), &self.accepted).await?;
         Box::pin(self.rules.warn_of_orders(client, &created, console)).await;
         Box::pin(super::part_regions::warn_of_item(client, &created, console)).await;
         Ok(created)
@@ -87,6 +87,7 @@ async fn create(
     console: Console,
     item: &str,
     requested: Value,
+    accepted: &AcceptedFindings,
 ) -> Result<Value, CliError> {
     let path = item_path(item, "");
     match find(client, &path).await? {
@@ -121,7 +122,10 @@ async fn create(
             }
             return Ok(found);
         }
-        None => {}
+        None => {
+            let twin = lookalikes::note_on_name(client, item).await?;
+            accepted.require(twin.map(|text| FindingKind::Twins.note(text)))?;
+        }
     }
     let put = async || {
         let sending = client.send(Method::PUT, &path, Some(&requested), None, client.deadline());

@@ -5,6 +5,8 @@
 
 use clap::{Args, ValueEnum};
 
+use crate::CliError;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum FindingKind {
     /// Units go on sale although a status hides their product.
@@ -41,6 +43,12 @@ impl AcceptedFindings {
     pub(crate) fn objection(&self, note: &Note) -> Option<String> {
         let kind = note.kind.filter(|kind| !self.accept.contains(kind))?.to_possible_value()?;
         Some(format!("{}. To go on as it is, add --accept {}", note.text, kind.get_name()))
+    }
+
+    /// Refuses a command that has this finding, unless it is accepted.
+    pub(crate) fn require(&self, finding: Option<Note>) -> Result<(), CliError> {
+        let objection = finding.and_then(|note| self.objection(&note));
+        objection.map(CliError::Usage).map_or(Ok(()), Err)
     }
 }
 

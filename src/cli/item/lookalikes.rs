@@ -77,15 +77,31 @@ impl<'a> Lookalikes<'a> {
             Some(_) | None if first_row.number == row.number => return None,
             Some(_) | None => (&first_row.item, format!("row {}'s", first_row.number)),
         };
-        let mut note = format!("is a new name that only looks like {place} {other:?}");
-        // The difference may be invisible.
-        let difference = row.item.chars().zip(other.chars()).find(|(new, old)| new != old);
-        if let Some((new, old)) = difference.filter(|(new, old)| !new.is_ascii() || !old.is_ascii())
-        {
-            note += &format!(" (U+{:04X} for U+{:04X})", u32::from(new), u32::from(old));
-        }
-        Some(note + ". If they are one item, correct the name, or its stock is on sale twice")
+        Some(describe(&row.item, &place, other))
     }
+}
+
+/// Returns a note if one new name resembles that of an item. Reads only the first page of items,
+/// so that a loop which creates a catalogue stays linear.
+pub(super) async fn note_on_name(client: &Client, name: &str) -> Result<Option<String>, CliError> {
+    let page = client.get(&format!("/v1/items?limit={LIST_LIMIT_MAX}")).await?.body;
+    let items: Vec<ListedName> = decode(&page["items"])?;
+    let wanted = skeleton(name);
+    let mut others = items.iter().map(|listed| listed.item.as_str());
+    // A node stores a name in its composed form.
+    let name: String = name.nfc().collect();
+    let twin = others.find(|other| *other != name && skeleton(other) == wanted);
+    Ok(twin.map(|other| format!("{name:?} {}", describe(&name, "the existing item", other))))
+}
+
+fn describe(name: &str, place: &str, other: &str) -> String {
+    let mut note = format!("is a new name that only looks like {place} {other:?}");
+    // The difference may be invisible.
+    let difference = name.chars().zip(other.chars()).find(|(new, old)| new != old);
+    if let Some((new, old)) = difference.filter(|(new, old)| !new.is_ascii() || !old.is_ascii()) {
+        note += &format!(" (U+{:04X} for U+{:04X})", u32::from(new), u32::from(old));
+    }
+    note + ". If they are one item, correct the name, or its stock is on sale twice"
 }
 
 /// Returns the same text for names that look alike.

@@ -172,7 +172,6 @@ fn is_json(bytes: &[u8]) -> bool {
 fn twins(wanted: &[FileSection<'_>], live: &[(String, Value)]) -> Result<Vec<String>, CallError> {
     let names = BTreeSet::from_iter(live.iter().map(|(name, _)| name.as_str()));
     let mut skeletons = BTreeMap::from_iter(names.iter().map(|name| (skeleton(name), *name)));
-    // Numbered boxes and days are a series: alike, and added one by one.
     let mut omitted = BTreeMap::new();
     let mut is_whole_plan = false;
     for (name, body) in live {
@@ -193,9 +192,11 @@ fn twins(wanted: &[FileSection<'_>], live: &[(String, Value)]) -> Result<Vec<Str
         let places = places_of(body)?;
         let series = series_of(name);
         let renamed = omitted.iter().find(|((other_series, others), _)| {
-            let overlaps =
-                if is_whole_plan { !places.is_disjoint(others) } else { places == *others };
-            overlaps && *other_series != series
+            if is_whole_plan {
+                return !places.is_disjoint(others);
+            }
+            // Numbered boxes and days are a series: alike, and added one by one.
+            places == *others && *other_series != series
         });
         found.extend(renamed.map(|(_, other)| {
             format!(

@@ -285,6 +285,9 @@ async fn begin(
     // Discover the members first: the change may remove the contacted node.
     let watches = !change.options.dry_run && !change.options.no_wait;
     let watcher = if watches { Some(OperationWatcher::find(global).await?) } else { None };
+    if change.invitation.is_some() && machine.is_none() && change.options.no_wait {
+        stdout::keep_private("the join token")?;
+    }
     let response = match &change.invitation {
         Some(body) => invite(client, &url, body).await,
         None => send(client, change.method, &url, None).await,
@@ -319,9 +322,6 @@ async fn begin(
     }
     let Some(watcher) = watcher else {
         // The response includes the token, which cannot be retrieved later.
-        if response["token"].is_string() {
-            stdout::keep_private("the join token")?;
-        }
         console.object(&response);
         return Ok(());
     };

@@ -140,10 +140,10 @@ impl Recover {
         outcome::write(&global, report, recovery, (&to, consent), self.sales.new_cluster())
             .await
             .map_err(|error| self.sales.unrecorded(error))?;
-        if !left.doubts.is_empty() {
-            console.message(&reminder(&left));
-        }
         outcome::require_volumes(&missing, &to)?;
+        if !left.doubts.is_empty() {
+            return Err(CliError::Attention(reminder(&left)));
+        }
         outcome::require_recorded(unfit)
     }
 }
@@ -165,7 +165,10 @@ fn next_step(left: &RecoveryPlan, sales: &SalesArg) -> String {
 fn reminder(left: &RecoveryPlan) -> String {
     let names = left.doubts.iter().map(|it| format!("{} of tenant {}", it.item, it.tenant));
     let names: BTreeSet<String> = names.collect_tree();
-    format!("Do not resume before you have acted on the findings above: {}.", listed(&names))
+    format!(
+        "the cluster is written. Act on the findings above before you resume {}",
+        listed(&names)
+    )
 }
 
 /// Explains that a surviving majority needs no recovery.

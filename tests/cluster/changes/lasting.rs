@@ -65,7 +65,7 @@ async fn list_and_receipts_outlast_a_checkpoint_a_killed_leader_and_a_regroup() 
     fleet.settle().await;
 
     fleet.kill_all(&[2, 3]);
-    exits(&fleet, "regroup n1/data n2/data n3/data --shards 4 --to new", 0);
+    exits(&fleet, "regroup n1/data n2/data n3/data --shards 4 --to new --yes", 0);
     reopen(&mut fleet, "new").await;
     let shop = Clerk::of(&fleet, tenant);
     has(&shop.read("/v1/items/mug").await["layout"], json!({"home_shard": 2}));

@@ -109,10 +109,11 @@ async fn recover(fleet: &mut Fleet, cuts: [u16; 3]) -> Value {
         [fleet.data_dir(SURVIVOR), fleet.dir().join("new")].map(|dir| dir.display().to_string());
     let made =
         fleet.recover(&["--json", &old, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
-    assert_eq!(made.code, Some(0), "{}", made.output());
     println!("{}", made.stderr);
     assert!(!made.stderr.contains(" orders of tenant"), "the book is listed as an item");
     let report: Value = serde_json::from_str(&made.stdout).expect("JSON");
+    let has_doubts = report["left"]["doubts"][0].is_object();
+    assert_eq!(made.code, Some(if has_doubts { 4 } else { 0 }), "{}", made.output());
     let left = &report["left"]["shards"];
     let figure = |shard: u16, name| left[usize::from(shard)][name].as_u64().expect("a number");
     let ends = cuts.map(|shard| figure(shard, "ledger_now_ms"));

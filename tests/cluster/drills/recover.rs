@@ -199,7 +199,7 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
         [fleet.data_dir(3), fleet.dir().join("new")].map(|it| it.display().to_string());
     let made =
         fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss", "--no-sales", "--yes"]);
-    assert_eq!(made.code, Some(0), "{}", made.output());
+    assert_eq!(made.code, Some(4), "{}", made.output());
     let finding = format!("{seat} of tenant default: cart {paid} of buyer \"ann\"");
     assert!(made.stderr.contains(&finding), "{}", made.output());
     let report: Value = serde_json::from_str(&made.stdout).expect("JSON");

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::disk::SmallDisk;
 use crate::harness::{Dice, Fleet, Plan, SOON, command, pass, rounds, seed, wait_for};
 use crate::sales::{Accountant, post, sell, sell_many};
+use crate::skip::skip;
 
 const ITEMS: [&str; 2] = ["spread", "plain"];
 
@@ -126,4 +128,22 @@ async fn export_goes_on_after_a_recovery_without_repeating_a_sale() {
     books.is_refused("", 4, &["restore or recovery", "--accept-gap"]);
     assert_eq!(books.next("--accept-gap", "buyer"), ["later"]);
     Accountant::new(&fleet, "first").is_refused("", 4, &["no longer has all events"]);
+}
+
+#[tokio::test]
+async fn export_onto_a_full_disk_names_the_cause_and_loses_no_row() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("ticket", 9).await;
+    let mut books = Accountant::new(&fleet, "small/books");
+    let Some(disk) = SmallDisk::mount(&fleet.dir().join("small"), 1) else {
+        return skip("the right to mount a tmpfs");
+    };
+    books.export("", 0);
+    sell(&fleet, "ticket", json!({"quantity": 1, "buyer": "ann"})).await;
+    disk.fill(0);
+    books.is_refused("", 2, &["the disk is full"]);
+    assert!(books.visible().is_empty());
+    disk.free();
+    books.export("", 0);
+    assert_eq!(books.take().len(), 1);
 }

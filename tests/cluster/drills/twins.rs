@@ -50,7 +50,9 @@ async fn regrouped_and_recovered_twins_answer_alike() {
     let before = past.read_holds(&fleet).await;
     let mut answers = Vec::new();
     let consent = "--accept-loss --no-sales --yes --despite-majority";
-    for (twin, first, second) in [("recover", consent, consent), ("regroup", "", "--shards 5")] {
+    for (twin, first, second) in
+        [("recover", consent, consent), ("regroup", "--yes", "--yes --shards 5")]
+    {
         let mut own = Vec::new();
         for (at, stage) in STAGES.into_iter().enumerate() {
             println!("{twin}: {stage}");
@@ -98,8 +100,9 @@ async fn start(fleet: &mut Fleet, verb: &str, stage: &str, flags: &str) {
         "restore" => format!("restore {verb}-backup --accept-loss --no-sales --yes"),
         _ => format!("{verb} {verb}-restore {flags}"),
     };
-    // A restore asks for a look at the linked items.
-    exits(fleet, &format!("{command} --to {verb}-{stage}"), if stage == "restore" { 4 } else { 0 });
+    // A restore and a recovery ask for a look at the linked items.
+    let code = if command.starts_with("regroup") { 0 } else { 4 };
+    exits(fleet, &format!("{command} --to {verb}-{stage}"), code);
     reopen(fleet, &format!("{verb}-{stage}")).await;
 }
 

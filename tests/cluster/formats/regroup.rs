@@ -49,7 +49,7 @@ pub(crate) async fn regroup_each_version(is_upgraded_first: bool) {
         }
         wait_for_own_address(&fleet).await;
         fleet.stop_all().await;
-        let plan = report_of(&fleet, "regroup old --to new --accept-gap", 0)["plan"].take();
+        let plan = report_of(&fleet, "regroup old --to new --yes --accept-gap", 0)["plan"].take();
         assert_eq!(json!([plan["schema_before"], plan["shards"]]), json!([schema, 4]));
         reopen(&mut fleet, "new").await;
         if let Some(reads) = known["reads"].as_object_mut() {
@@ -96,7 +96,7 @@ async fn make() {
     for round in 0..3 {
         if round == 2 {
             fleet.stop_all().await;
-            exits(&fleet, "regroup n1/data --to new --accept-gap", 0);
+            exits(&fleet, "regroup n1/data --to new --yes --accept-gap", 0);
             reopen(&mut fleet, "new").await;
         }
         sales::add_records(&fleet, round).await;

@@ -103,7 +103,7 @@ async fn backup_and_recovery_take_each_volume_from_any_good_copy() {
     assert_eq!(report(&shop, "backup verify backup", 0)["volumes"], 3);
     shop.fleet.kill_all(&[1, 2, 3]);
 
-    let refused = shop.exits("regroup n1/data n2/data n3/data --to new", 2).stderr;
+    let refused = shop.exits("regroup n1/data n2/data n3/data --to new --yes", 2).stderr;
     assert!(refused.contains("--history off"), "{refused}");
     assert!(!shop.fleet.dir().join("new").exists());
 

@@ -12,7 +12,7 @@ async fn regrouped_cluster_remembers_an_order_for_as_long_as_a_founded_shop() {
     let Some(mut shop) = OldShop::start(Plan::new(1, 2).by_item()).await else { return };
     shop.sell(1).await;
     shop.fleet.stop_all().await;
-    shop.exits("regroup n1/data --to new", 0);
+    shop.exits("regroup n1/data --to new --yes", 0);
     crate::homes::reopen(&mut shop.fleet, "new").await;
     assert_eq!(history_of(&shop.fleet).await, founded);
     shop.file_after(100).await;

@@ -45,7 +45,7 @@ async fn history_takes(shop: &OldShop, sale: &Value) {
 async fn upgrade_advises_a_history_and_keeps_the_overdue_sales_for_it() {
     let Some((mut shop, sale)) = Box::pin(with_overdue_sale(1)).await else { return };
     advises(&shop, "cluster upgrade --dry-run --json", BEGIN_HISTORY);
-    advises(&shop, "cluster upgrade --json", BEGIN_HISTORY);
+    advises(&shop, "cluster upgrade --yes --json", BEGIN_HISTORY);
     shop.clerk(1).deliver("mug", 1).await;
     shop.pass_days(6).await;
     shop.exits(BEGIN_HISTORY, 0);
@@ -58,7 +58,7 @@ async fn regroup_begins_a_history_that_takes_the_overdue_sales() {
     let Some((mut shop, sale)) = Box::pin(with_overdue_sale(2)).await else { return };
     advises(&shop, "cluster upgrade --dry-run --json", "regroup");
     shop.fleet.stop_all().await;
-    shop.exits("regroup n1/data --to new", 0);
+    shop.exits("regroup n1/data --to new --yes", 0);
     serve(&mut shop.fleet, 1, "new").await;
     Box::pin(history_takes(&shop, &sale)).await;
 }

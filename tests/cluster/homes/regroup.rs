@@ -35,11 +35,12 @@ async fn refusals_leave_the_old_cluster_and_a_regroup_keeps_its_open_orders() {
     assert_eq!(json!([plan["shards"], plan["absent_nodes"]]), json!([4, [2]]));
     is_refused(&fleet, ALL, 0, &["410", "movements", "Nothing was written"]);
     // The directories may be copies, whose originals would still start.
-    let advice = exits(&fleet, &format!("{ALL} --to new"), 0).output();
+    is_refused(&fleet, &format!("{ALL} --to new"), 2, &["add --yes"]);
+    let advice = exits(&fleet, &format!("{ALL} --to new --yes"), 0).output();
     assert!(!advice.contains("sales record"), "a regroup loses no sale: {advice}");
     let emptying = advice.find("empty the old data directory on every other machine");
     assert!(emptying.is_some() && emptying < advice.rfind("holdfast reopen"), "{advice}");
-    is_refused(&fleet, &format!("{ALL} --to second"), 2, &["was given up before"]);
+    is_refused(&fleet, &format!("{ALL} --to second --yes"), 2, &["was given up before"]);
     for node in fleet.ids() {
         let (status, output) = fleet.start_refused(node).await;
         assert!(!status.success() && output.contains("given up"), "{output}");
@@ -79,7 +80,7 @@ async fn moved_items_list_their_adjustments() {
     }
     assert!(moved > 1);
     fleet.stop_all().await;
-    exits(&fleet, "regroup n1/data --to new", 0);
+    exits(&fleet, "regroup n1/data --to new --yes", 0);
     reopen(&mut fleet, "new").await;
     for (path, list) in lists {
         assert_eq!(Till::of(&fleet, tenant).read(&path).await, list, "{path}");
@@ -87,9 +88,9 @@ async fn moved_items_list_their_adjustments() {
 }
 
 async fn refusals_change_nothing(fleet: &mut Fleet) {
-    is_refused(fleet, &format!("{ALL} --to new"), 3, &["Stop that node first"]);
+    is_refused(fleet, &format!("{ALL} --to new --yes"), 3, &["Stop that node first"]);
     fleet.kill_all(&[1, 2]);
-    is_refused(fleet, "regroup n1/data n2/data --to new", 3, &["still run: 3"]);
+    is_refused(fleet, "regroup n1/data n2/data --to new --yes", 3, &["still run: 3"]);
     fleet.kill(3);
     copy_dir(&fleet.data_dir(1), &fleet.dir().join("copy"));
     for (arguments, cause) in [
@@ -98,9 +99,9 @@ async fn refusals_change_nothing(fleet: &mut Fleet) {
         ("n1/data copy", "the same node"),
         ("n1/data n2/data --shards 2", "cannot get fewer"),
     ] {
-        is_refused(fleet, &format!("regroup {arguments} --to new"), 2, &[cause]);
+        is_refused(fleet, &format!("regroup {arguments} --to new --yes"), 2, &[cause]);
     }
-    is_refused(fleet, &format!("{ALL} --to copy"), 2, &["not empty"]);
+    is_refused(fleet, &format!("{ALL} --to copy --yes"), 2, &["not empty"]);
     assert!(names_in(fleet, ".", "").iter().all(|name| !name.starts_with("new")));
     fleet.ids().for_each(|node| fleet.start_node(node));
     fleet.wait_ready().await;
@@ -116,9 +117,9 @@ async fn webhook_with_an_unsent_sale_stops_a_regroup_until_it_has_delivered() {
     sell(&fleet, "cap", json!({"quantity": 1})).await;
     let _unanswered = receiver.next().await;
     fleet.kill(1);
-    is_refused(&fleet, "regroup n1/data --to new", 2, &["\"mailer\"", "--accept-gap"]);
+    is_refused(&fleet, "regroup n1/data --to new --yes", 2, &["\"mailer\"", "--accept-gap"]);
     copy_dir(&fleet.data_dir(1), &fleet.dir().join("copy"));
-    exits(&fleet, "regroup copy --to gap --accept-gap", 0);
+    exits(&fleet, "regroup copy --to gap --yes --accept-gap", 0);
 
     fleet.start_node(1);
     let posted = receiver.next().await;
@@ -141,7 +142,7 @@ async fn webhook_with_an_unsent_sale_stops_a_regroup_until_it_has_delivered() {
     })
     .await;
     fleet.stop_all().await;
-    exits(&fleet, "regroup n1/data --to new", 0);
+    exits(&fleet, "regroup n1/data --to new --yes", 0);
     reopen(&mut fleet, "new").await;
     exits(&fleet, "reopen --webhooks", 0);
     let sold = sell(&fleet, "cap", json!({"quantity": 1})).await;

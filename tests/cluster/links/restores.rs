@@ -176,10 +176,10 @@ async fn preserve(fleet: &mut Fleet, fate: RegionFate) {
 
 /// Loses a region, and brings it back with its paid sales. Checks which items may be resumed.
 async fn lose(fleet: &mut Fleet, region: usize, fate: RegionFate, cases: &[LinkCase]) {
-    let (verb, code) = match fate {
+    let verb = match fate {
         RegionFate::Survives => return,
-        RegionFate::Restored => ("restore", 4),
-        RegionFate::Recovered => ("recover --despite-majority", 0),
+        RegionFate::Restored => "restore",
+        RegionFate::Recovered => "recover --despite-majority",
     };
     fleet.kill(1);
     let paid = cases.iter().flat_map(|case| case.sales(region).map(move |sale| (&case.item, sale)));
@@ -187,11 +187,8 @@ async fn lose(fleet: &mut Fleet, region: usize, fate: RegionFate, cases: &[LinkC
     let rows = paid.iter().map(|(item, (key, units))| format!("{item},ann,{key},{units}\n"));
     let file = format!("item,buyer,key,quantity\n{}", rows.collect::<String>());
     std::fs::write(fleet.dir().join("paid.csv"), file).expect("written");
-    let report = report_of(
-        fleet,
-        &format!("{verb} old --to new --accept-loss --yes --sales paid.csv"),
-        code,
-    );
+    let report =
+        report_of(fleet, &format!("{verb} old --to new --accept-loss --yes --sales paid.csv"), 4);
     serve(fleet, 1, "new").await;
 
     assert_eq!(report["sales"]["unfit"], json!([]));

@@ -62,7 +62,7 @@ async fn regroup_keeps_the_regions_with_their_item() {
     }
     let order = Clerk::of(&fleet, "default").sell_in("o1", "cam@us cap@us mug@us pen@us").await;
     fleet.stop_all().await;
-    exits(&fleet, "regroup n1/data --to new --accept-gap", 0);
+    exits(&fleet, "regroup n1/data --to new --yes --accept-gap", 0);
     reopen(&mut fleet, "new").await;
     let shop = Clerk::of(&fleet, "default");
     for item in items {

@@ -80,12 +80,12 @@ async fn follow_the_manual(fleet: &mut Fleet) {
         super::rolling::stop(fleet, node).await;
         super::rolling::start_upgraded(fleet, node).await;
     }
-    exits(fleet, "cluster upgrade", 0);
+    exits(fleet, "cluster upgrade --yes", 0);
     exits(fleet, "sales export --to books", 0);
     exits(fleet, "backup --to backup", 0);
     fleet.stop_all().await;
     exits(fleet, "regroup n1/data n2/data n3/data", 0);
-    exits(fleet, "regroup n1/data n2/data n3/data --to new", 0);
+    exits(fleet, "regroup n1/data n2/data n3/data --to new --yes", 0);
     serve(fleet, 1, "new").await;
     for node in [2, 3] {
         fs::remove_dir_all(fleet.data_dir(node)).expect("emptied");

@@ -47,7 +47,8 @@ async fn killed_regroup_never_leaves_two_clusters_and_its_repeat_finishes() {
     let mut fleet = Fleet::prepare(Plan::new(2, 1).calm().spares(1));
     sell_and_stop(&mut fleet).await;
     let root = fleet.dir().canonicalize().expect("a directory");
-    let line = format!("regroup {0}/n1/data {0}/n2/data --shards 1 --to {0}/new", root.display());
+    let line =
+        format!("regroup {0}/n1/data {0}/n2/data --shards 1 --to {0}/new --yes", root.display());
     survives(&fleet, &line, &["identity", "resume.csv", "books.csv"]);
     let written = last_calls(&fleet).into_iter().filter_map(|call| {
         let (FileCall::Create(path) | FileCall::Write(path)) = call else { return None };
@@ -109,7 +110,7 @@ async fn regroup_on_a_full_disk_is_refused_and_the_old_cluster_sells_on() {
     for (to, cause) in [("small/new", "small/new"), ("new", "n2/data cannot be marked")] {
         is_refused(
             &fleet,
-            &format!("regroup n1/data n2/data --to {to}"),
+            &format!("regroup n1/data n2/data --to {to} --yes"),
             2,
             &["No space left", cause],
         );
@@ -120,7 +121,7 @@ async fn regroup_on_a_full_disk_is_refused_and_the_old_cluster_sells_on() {
     fleet.wait_ready().await;
     sell(&fleet, "mug", json!({"quantity": 1})).await;
     fleet.kill_all(&[1, 2]);
-    exits(&fleet, "regroup n1/data n2/data --to new", 0);
+    exits(&fleet, "regroup n1/data n2/data --to new --yes", 0);
     serve(&mut fleet, 1, "new").await;
     assert_eq!(fleet.audit("mug").await.number_of("sold"), 4);
 }
