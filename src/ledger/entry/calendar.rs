@@ -36,6 +36,11 @@ impl Ledger {
         self.context.calendar_offset_ms
     }
 
+    /// Returns calendar time at a ledger time.
+    pub fn calendar_at(&self, time: UnixMs) -> UnixMs {
+        UnixMs(time.0.saturating_add_signed(self.context.calendar_offset_ms))
+    }
+
     /// Returns the time that both ledger time and the calendar have reached.
     pub fn settled_time(&self) -> UnixMs {
         self.context.settled()

@@ -29,8 +29,7 @@ use crate::membership::ClusterChangeError;
 use crate::peer::Spawner;
 use crate::routing::MemberSpec;
 use crate::runtime::{self, Instant};
-use crate::service::LogStatus;
-use crate::service::ReportHook;
+use crate::service::{Departure, LogStatus, ReportHook};
 use crate::shard::{Outcome, Reply};
 use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably};
 
@@ -57,15 +56,6 @@ pub(super) struct StoppedNode {
     pub(super) identity: Option<Identity>,
     /// The log's last status.
     pub(super) log: LogStatus,
-}
-
-/// The reason why a node has left its cluster for good.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Departure {
-    Removed,
-    LostWrites,
-    /// Its files were removed or replaced while it ran.
-    LostFiles,
 }
 
 impl StoppedNode {

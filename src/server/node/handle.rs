@@ -13,7 +13,7 @@ use holdfast_ledger::{
 };
 
 use super::cluster::error::BootstrapError;
-use super::controller::{Departure, NodeController, NodePhase};
+use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::{INODES_TO_RECOVER, SpaceLimits, free_bytes_min};
 use super::health::full_memory::current_shortage;
 use super::health::log_status::{log_status, sync_seconds};
@@ -319,12 +319,7 @@ impl NodeApi for NodeHandle {
 
     fn progress(&self) -> NodeProgress {
         let Some(running) = self.0.running() else {
-            let departure = self.0.departure();
-            return NodeProgress {
-                has_lost_writes: departure == Some(Departure::LostWrites),
-                has_lost_files: departure == Some(Departure::LostFiles),
-                ..NodeProgress::default()
-            };
+            return NodeProgress { departure: self.0.departure(), ..NodeProgress::default() };
         };
         let shards = running.shards.iter().map(ShardProgress::of).collect();
         let unresolved = |member: MemberSpec| {
@@ -334,14 +329,13 @@ impl NodeApi for NodeHandle {
         let unresolved = running.service.router.others().into_iter().filter_map(unresolved);
         let holds_ballast = !running.ballast_released.load(Ordering::Relaxed);
         let space = SpaceLimits::of(&self.0.config);
-        let free_inodes = self.0.disk().free_inodes(self.0.dir()).ok().flatten();
+        let free_inodes = *running.free_inodes.lock();
         NodeProgress {
             shards,
             links: running.fitness.survey(),
             peer_timeouts: PeerTimeouts::of(&self.0.config),
             unresolved: unresolved.collect(),
-            has_lost_writes: false,
-            has_lost_files: false,
+            departure: None,
             free_bytes_to_recover: space.free_bytes_to_recover(holds_ballast),
             inodes: free_inodes.map(|free| Inodes { free, to_recover: INODES_TO_RECOVER }),
             upgradable_since: running.upgradable_since,

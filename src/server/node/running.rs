@@ -39,6 +39,8 @@ pub(crate) struct RunningNode {
     pub(super) page_worker: PageWorker,
     /// Whether the disk is full and placements are shed.
     pub(super) disk_full: AtomicBool,
+    /// The last reading. `None` if the file system has no fixed number of inodes.
+    pub(super) free_inodes: Mutex<Option<u64>>,
     pub(super) ballast_released: AtomicBool,
     pub(super) upgradable_since: Option<UnixMs>,
     /// The node's previous peer address, at which no duplicate responded during startup.

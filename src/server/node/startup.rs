@@ -147,6 +147,7 @@ impl NodeStartup<'_> {
             witness,
             page_worker: parts.desk.clone(),
             disk_full: AtomicBool::new(false),
+            free_inodes: Mutex::default(),
             ballast_released: AtomicBool::new(false),
             upgradable_since: if self.is_new { None } else { self.controller.upgradable_since() },
             vacated_addr,

@@ -39,7 +39,9 @@ pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
 pub use peers::ForwardConversation;
 pub(crate) use peers::respond;
 pub use progress::NodeProgress;
-pub(crate) use progress::{Inodes, MemoryShortage, PeerTimeouts, ShardProgress, UnresolvedName};
+pub(crate) use progress::{
+    Departure, Inodes, MemoryShortage, PeerTimeouts, ShardProgress, UnresolvedName,
+};
 pub(crate) use reads::cluster::ReplicaFigures;
 pub(crate) use reads::draws::DrawView;
 pub(crate) use reads::estimate::{StockEstimate, StockRequest};

@@ -17,10 +17,7 @@ pub struct NodeProgress {
     pub(crate) links: FitnessSurvey,
     pub(crate) peer_timeouts: PeerTimeouts,
     pub(crate) unresolved: Vec<UnresolvedName>,
-    /// Whether the node has stopped for good, because it lacks writes that it acknowledged.
-    pub(crate) has_lost_writes: bool,
-    /// Whether the node has stopped because its files were removed or replaced.
-    pub(crate) has_lost_files: bool,
+    pub(crate) departure: Option<Departure>,
     /// When the node first ran this build, if its cluster then had an older schema version.
     pub(crate) upgradable_since: Option<UnixMs>,
     /// The free bytes that end a shortage of disk space.
@@ -41,6 +38,16 @@ impl NodeProgress {
             is_disputed: errors().any(|error| error.is_disputed),
         }
     }
+}
+
+/// The reason why a node has left its cluster for good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Departure {
+    Removed,
+    /// It lacks writes that it acknowledged.
+    LostWrites,
+    /// Its files were removed or replaced while it ran.
+    LostFiles,
 }
 
 /// The files that the data directory's file system can still create.

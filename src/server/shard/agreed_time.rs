@@ -48,8 +48,8 @@ impl TimeCheck {
             return false;
         };
         // Without a time base, only a calendar that is ahead of the clocks is known to be wrong.
-        let last = state.ledger.now().0.saturating_add_signed(state.ledger.calendar_offset_ms());
-        !clocks.agrees_with(state.calendar().unwrap_or(clocks.now.max(UnixMs(last))))
+        let last = state.ledger.calendar_at(state.ledger.now());
+        !clocks.agrees_with(state.calendar().unwrap_or(clocks.now.max(last)))
     }
 }
 

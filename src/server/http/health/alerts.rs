@@ -12,7 +12,7 @@ use super::{BEHIND_ENTRIES_MAX, progress, time};
 use crate::http::{HttpState, health};
 use crate::membership::UnrecordedMove;
 use crate::routing::MemberSpec;
-use crate::service::{Abstention, MemoryShortage, NodeProgress, NodeStatus};
+use crate::service::{Abstention, Departure, MemoryShortage, NodeProgress, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 use crate::webhook::WebhookState;
 
@@ -91,7 +91,8 @@ pub(crate) fn alerts(
 ) -> Vec<NodeAlert> {
     let mut found = Vec::new();
     let own = status.node;
-    if let Some(why) = status.stopped.as_ref().filter(|_| progress.has_lost_writes) {
+    let left_for = |cause| status.stopped.as_ref().filter(|_| progress.departure == Some(cause));
+    if let Some(why) = left_for(Departure::LostWrites) {
         found.push(broken(
             format!("node {own} takes no part, for good: {why}"),
             "with its vote, a unit could sell twice; every shard has one replica fewer",
@@ -102,10 +103,10 @@ pub(crate) fn alerts(
                  majority: holdfast recover --help"
             ),
         ));
-    } else if let Some(why) = status.stopped.as_ref().filter(|_| progress.has_lost_files) {
+    } else if let Some(why) = left_for(Departure::LostFiles) {
         found.push(broken(
             format!("node {own} takes no part: {why}"),
-            "every shard has one replica fewer. The process still has the removed log open",
+            "every shard has one replica fewer. The process still has its log open",
             format!(
                 "if the other nodes are a majority, restart this one on an empty directory, and \
                  run: holdfast node replace {own} --machine URL. Otherwise do not stop it, and \

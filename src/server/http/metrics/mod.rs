@@ -28,7 +28,7 @@ use super::response::{self, HandlerResult};
 use super::route::Route;
 use super::state::HttpState;
 use crate::access::AccessControl;
-use crate::service::{LogStatus, NodeProgress, NodeStatus, ReplicaFigures};
+use crate::service::{Departure, LogStatus, NodeProgress, NodeStatus, ReplicaFigures};
 use crate::shard::{Histogram, Role, ShardStatus};
 use crate::trace::TraceCounters;
 use crate::transfer::StockTraffic;
@@ -171,7 +171,8 @@ fn node_metrics(m: &mut Scrape, status: &NodeStatus, progress: &NodeProgress) {
     m.millis("uptime_seconds", "Time since the node started", status.uptime_ms);
     m.flag("stopped", "Whether the node has stopped serving its cluster", status.stopped.is_some());
     let help = "Whether the node has stopped because it lacks writes that it acknowledged";
-    m.flag("lost_writes", help, progress.has_lost_writes || progress.has_lost_files);
+    let has_lost = matches!(progress.departure, Some(Departure::LostWrites | Departure::LostFiles));
+    m.flag("lost_writes", help, has_lost);
     m.flag("abstains", "Whether the node declines to be elected", status.abstains.is_some());
     let clocks = &status.clocks;
     m.flag("clock_agrees", "Whether the clock agrees with a majority", clocks.agrees);

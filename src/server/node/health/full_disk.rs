@@ -100,6 +100,7 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
         let probed: std::io::Result<(Room, bool)> = live.page_worker.run(probe).await.flatten();
         match probed {
             Ok((free, held)) => {
+                *live.free_inodes.lock() = Some(free.inodes).filter(|inodes| *inodes != u64::MAX);
                 let holds_ballast = limits.ballast_bytes == 0 || held;
                 live.ballast_released.store(!holds_ballast, Ordering::Relaxed);
                 let for_ballast = if holds_ballast { 0 } else { limits.ballast_bytes };

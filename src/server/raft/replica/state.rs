@@ -40,7 +40,7 @@ impl AppliedState {
 
     /// Estimates calendar time now; `None` without a base.
     pub(crate) fn calendar(&self) -> Option<UnixMs> {
-        Some(UnixMs(self.time()?.0.saturating_add_signed(self.ledger.calendar_offset_ms())))
+        Some(self.ledger.calendar_at(self.time()?))
     }
 
     /// Returns whether a deadline or a sale's opening or closing time may have passed since the
