@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::item::includes::spelled;
 use super::order::view::{ORDER_LABEL, as_order, as_row};
-use super::output::{Console, cell, list_in};
+use super::output::{cell, list_in};
 use super::request::note_unknown_item;
 use super::response::decode;
 use super::serve::stop_signal;
@@ -53,6 +53,7 @@ const LINE_MEMBERS: [&str; 25] = [
 #[command(after_help = "Examples:
   holdfast events --item ticket-1
   holdfast events --after now --type hold.confirmed --follow --json
+  holdfast events --tenant '*' --follow
 
 With --json each line is a CloudEvent. At the end, stderr shows the cursor to continue from.")]
 pub(super) struct EventsArgs {
@@ -93,7 +94,7 @@ impl EventsArgs {
         let done = tokio::select! {
             biased;
             Ok(_) = stop_signal() => Ok(()),
-            done = self.print_pages(&client, console, wait_ms) => done,
+            done = self.print_pages(&client, &global, wait_ms) => done,
         };
         if let Some(cursor) = self.after.as_ref().filter(|_| done.is_ok() || self.after != start) {
             console.message(&format!("continue with --after {cursor}"));
@@ -105,9 +106,11 @@ impl EventsArgs {
     async fn print_pages(
         &mut self,
         client: &Client,
-        console: Console,
+        global: &GlobalArgs,
         wait_ms: u64,
     ) -> Result<(), CliError> {
+        let console = global.console();
+        let is_of_all = global.is_for_all_tenants();
         let mut has_connected = false;
         loop {
             let body = match client.get(&self.path(wait_ms)).await {
@@ -119,13 +122,17 @@ impl EventsArgs {
                 page => page?.body,
             };
             let page: EventPage = decode(&body)?;
-            if let Some(item) = self.item.as_ref().filter(|_| !has_connected)
+            if let Some(item) = self.item.as_ref().filter(|_| !has_connected && !is_of_all)
                 && page.events.is_empty()
             {
                 note_unknown_item(client, console, item).await;
             }
             has_connected = true;
-            let show = if console.is_json() { Value::to_string } else { line };
+            let show = |event: &Value| match (console.is_json(), is_of_all) {
+                (true, _) => event.to_string(),
+                (false, true) => format!("{}  {}", cell(&event["tenant"]), line(event)),
+                (false, false) => line(event),
+            };
             let lines: String = list_in(&body["events"]).iter().map(|it| show(it) + "\n").collect();
             match std::io::stdout().lock().write_all(lines.as_bytes()) {
                 // A closed pipe (`| head`) ends the command.

@@ -170,6 +170,10 @@ impl GlobalArgs {
         ClientConfig { tenant: self.tenant.clone(), operation_within, ..ClientConfig::new(nodes) }
     }
 
+    fn is_for_all_tenants(&self) -> bool {
+        self.tenant.as_deref() == Some("*")
+    }
+
     fn with_timeout_ms(&self, timeout_ms: u64) -> GlobalArgs {
         GlobalArgs { timeout_ms, ..self.clone() }
     }
@@ -262,7 +266,7 @@ enum CliVerb {
     /// Create, list and revoke bearer tokens.
     #[command(subcommand)]
     Token(token::TokenVerb),
-    /// Set and list tenants' limits.
+    /// List, limit, export and delete tenants.
     #[command(subcommand)]
     Tenant(tenant::TenantVerb),
     /// Require tokens, show the access mode and read the audit log.
@@ -369,6 +373,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Webhook(hook) => block_on(hook.confirm(&global))
             .and_then(|()| block_on(with_wait_notice(console, hook.run(global)))),
         CliVerb::Token(token) => block_on(with_wait_notice(console, token.run(global))),
+        CliVerb::Tenant(tenant) if tenant.shows_progress() => block_on(tenant.run(global)),
         CliVerb::Tenant(tenant) => block_on(with_wait_notice(console, tenant.run(global))),
         CliVerb::Access(access) => block_on(with_wait_notice(console, access.run(global))),
         CliVerb::Status(status) => block_on(status.run(global)),

@@ -161,13 +161,26 @@ pub(super) async fn for_each_listed(
     path: &str,
     mut visit: impl AsyncFnMut(&Value) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
+    let visit_all = async |page: &Value| {
+        for entry in list_in(page) {
+            visit(entry).await?;
+        }
+        Ok(())
+    };
+    for_each_page(client, path, visit_all).await.map(drop)
+}
+
+/// Passes every page of a list to `visit`, and returns the last. `path` must have a query already.
+pub(super) async fn for_each_page(
+    client: &Client,
+    path: &str,
+    mut visit: impl AsyncFnMut(&Value) -> Result<(), CliError>,
+) -> Result<Value, CliError> {
     let mut cursor = String::new();
     loop {
         let page = client.get(&format!("{path}{cursor}")).await?.body;
-        for entry in list_in(&page) {
-            visit(entry).await?;
-        }
-        let Some(next) = next_cursor(&page) else { return Ok(()) };
+        visit(&page).await?;
+        let Some(next) = next_cursor(&page) else { return Ok(page) };
         cursor = format!("&cursor={}", path_segment(next));
     }
 }

@@ -65,6 +65,8 @@ pub(super) struct LedgerContext {
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
     pub(super) touched_items: Vec<ItemRef>,
+    /// False only if the shard has no cancelled item. Only saves lookups.
+    pub(super) may_have_cancelled_items: bool,
     /// Whether the ledger follows [`crate::Rule::SalesAreRetainedAlone`], for the buckets.
     pub(super) retains_sales_alone: bool,
     /// Whether an emptied slot gives up its own watermark in this entry
@@ -123,6 +125,7 @@ impl LedgerContext {
             changed_pools: Vec::new(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
+            may_have_cancelled_items: false,
             retains_sales_alone: false,
             shares_watermarks: false,
             budget: EntryBudget::implied(0),

@@ -96,6 +96,7 @@ pub use query::duties::DutyCursor;
 pub use query::hold_list::{HoldListStep, HoldListing};
 pub use query::search::{FoundHolds, HoldSearch, SearchPoint};
 pub use query::sold_out::SoldOutStep;
+pub use query::tenants::{DoomedItem, TenantFigures};
 pub use query::*;
 pub use refusal::*;
 pub use shop::lack::Lack;

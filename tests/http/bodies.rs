@@ -146,6 +146,7 @@ fn each_member_that_may_be_a_log_position_is_hidden_or_known_to_be_safe() {
                         Item.revision ItemLayout.revision LayoutPlan.revision \
                         NodeAccess.revision Problem.revision Section.revision \
                         TenantLimits.hide_positions AdjustedItem.revision \
+                        DeletedTenant.revision \
                         ItemLayoutOrLayoutPlan.revision";
     let known = [hidden, refused_to_such_tenants, no_positions];
     let mut found = BTreeSet::new();

@@ -254,6 +254,18 @@ def sell_tickets(call: Recorder) -> None:
     call.examples["reveal_draw_key"]["responses"][200]["key"] = "SECRET"
 
 
+def call_off(call: Recorder) -> None:
+    prepare = call.unrecorded()
+    prepare("put_item", {"total": 800, "ships": False}, item="may-4")
+    body = {"buyer": BUYER, "reference": "order-90", "lines": [{"item": "may-4", "quantity": 2}]}
+    order = prepare("place_order", body, idempotency_key="order-90")["id"]
+    prepare("confirm_hold", {}, id=order, idempotency_key="pay-90")
+    call("cancel_item", item="may-4")
+    call("list_sales", item="may-4")
+    call("return_sales", {}, item="may-4")
+    call("read_sales_report", day=timestamp()[:10], zone="UTC")
+
+
 def spread_stock(call: Recorder, other: Recorder) -> None:
     """Records layouts on `other`, which has several shards, and a link to that cluster."""
     prepare = other.unrecorded()
@@ -291,6 +303,8 @@ def configure(call: Recorder, shop: str) -> None:
     call("put_tenant", {"calls_per_second": 5000, "buyer_attempts_per_minute": 30}, tenant="shop")
     call("read_tenant", tenant="shop")
     call("list_tenants")
+    call("delete_tenant", tenant="shop")
+    call("free_tenant", tenant="shop")
     call("read_access")
     call("put_access", {"mode": "open"})
     call("list_actions", limit=2)
@@ -354,13 +368,15 @@ def main() -> None:
         other = stack.enter_context(cluster(Path(folder), binary, *settings, shards=2, nodes=1))
         call = Recorder(urls[0], {})
         cluster_id = found(call, urls[:3])
-        for record in (sell_order, sell_holds, keep_stock, sell_tickets):
+        for record in (sell_order, sell_holds, keep_stock, sell_tickets, call_off):
             record(call)
         configure(call, shop)
         spread_stock(call, call.at(other.urls))
         inspect(call, cluster_id)
         change_members(call, call.at(urls[3]))
-    if missing := call.routes.keys() - call.examples.keys():
+    # The second path of a call shows the example of its first.
+    own = {name for name, (_, path, _) in call.routes.items() if "/v1/orders/{id}" not in path}
+    if missing := own - call.examples.keys():
         raise Failure(f"add a call of {', '.join(sorted(missing))} to this script")
     write(call.examples)
 

@@ -102,7 +102,8 @@ impl Ending {
         match self {
             Ending::Close => format!(
                 "Closing is final: the item never takes a hold again.\n\
-                 To stop selling for a while, use `holdfast item pause`.\nClose {item:?}?"
+                 To stop selling for a while, use `holdfast item pause`. To end its unpaid orders \
+                 too, use `holdfast item cancel`.\nClose {item:?}?"
             ),
             Ending::Delete { .. } => format!(
                 "To stop selling and keep the sales, use `holdfast item close`.\nDelete {item:?}?"
@@ -274,6 +275,6 @@ fn order_line(order: &UnshippedOrder) -> String {
     format!("\n    {}: {units}{details}", order.id)
 }
 
-fn some_of<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+pub(super) fn some_of<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     abridged(names.into_iter().map(|name| format!("{name:?}")), NAMED_MAX)
 }

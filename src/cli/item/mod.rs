@@ -2,6 +2,7 @@
 
 mod adjustments;
 mod barcodes;
+mod cancel;
 mod collapse;
 mod create;
 mod delivery;
@@ -22,6 +23,7 @@ mod part_regions;
 mod protection;
 pub(super) mod resume;
 pub(super) mod rules;
+mod sales;
 pub(super) mod sections;
 pub(super) mod sheet;
 mod shelves;
@@ -118,7 +120,7 @@ pub(super) enum ItemVerb {
     /// whole file is checked first: if it has an error, nothing is changed.
     #[command(after_help = r#"Examples:
   holdfast item sections concert --file hall.json
-  holdfast item sections concert --file seats.csv --column section=Sector
+  holdfast item sections concert --file seats.csv --column section=Sector --dry-run
   holdfast item sections concert --json > hall.json
 
 hall.json:
@@ -200,8 +202,9 @@ hall.json:
     Resume(resume::ResumeArgs),
     /// Stop granting holds permanently. Open holds can still be confirmed.
     ///
-    /// A closed item cannot be reopened. To stop selling temporarily, use `pause`. The command
-    /// first names the bundles, orders, holds, waits, draw and links that depend on the item.
+    /// A closed item cannot be reopened. To stop selling temporarily, use `pause`; to end its
+    /// unpaid orders too, use `cancel`. The command first names the bundles, orders, holds, waits,
+    /// draw and links that depend on the item.
     #[command(after_help = "Example:
   holdfast item close ticket-1 --yes")]
     Close {
@@ -211,6 +214,28 @@ hall.json:
         #[arg(long, short)]
         yes: bool,
     },
+    /// Call off an item's sale for good, and release its unpaid orders.
+    ///
+    /// Nothing sells afterwards, also not through a bundle, an edit or a late payment. Paid orders
+    /// stay paid, and the command counts them. It is safe to repeat.
+    #[command(after_help = "Examples:
+  holdfast item cancel berlin-may-4 --dry-run
+  holdfast item cancel berlin-may-4 --yes")]
+    Cancel(cancel::CancelArgs),
+    /// List an item's sales, oldest first. Filed ones are included.
+    #[command(after_help = "Examples:
+  holdfast item sales berlin-may-4
+  holdfast item sales mug --sold-from 2027-01-01T00:00:00Z --csv > mug.csv")]
+    Sales(sales::ItemSalesArgs),
+    /// Return every sale of a cancelled item, and list them for their refunds.
+    ///
+    /// The other lines of an order, and the other parts of a bundle, stay sold. The command is safe
+    /// to interrupt and to repeat: a sale comes back once, and every run lists all that have. It
+    /// exits 4 if shipped units stay sold.
+    #[command(after_help = "Examples:
+  holdfast item return berlin-may-4 --dry-run
+  holdfast item return berlin-may-4 --yes --csv > refunds.csv")]
+    Return(sales::BulkReturnArgs),
     /// Delete an item without open holds or unshipped sales. Its other sales are erased with it.
     ///
     /// The command first names the bundles, orders, draw and links that depend on the item.
@@ -297,7 +322,7 @@ const DEFINITION: &[&str] = &[
 const CALLS_AT_ONCE: u64 = 64;
 
 /// Returns how many calls to run at once. Under a low rate limit, too many would time out.
-async fn concurrency(client: &Client) -> usize {
+pub(super) async fn concurrency(client: &Client) -> usize {
     concurrency_of(client.get("/v1/self").await.ok())
 }
 
@@ -317,6 +342,7 @@ impl ItemVerb {
     pub(super) fn shows_progress(&self) -> bool {
         self.is_bulk()
             || matches!(self, ItemVerb::Close { .. } | ItemVerb::Delete { .. })
+            || matches!(self, ItemVerb::Cancel(_) | ItemVerb::Sales(_) | ItemVerb::Return(_))
             || matches!(
                 self,
                 ItemVerb::Movements(_) | ItemVerb::Sections(_) | ItemVerb::Collapse(_)
@@ -364,6 +390,9 @@ impl ItemVerb {
             ItemVerb::Close { named: ItemArg { item }, yes } => {
                 return Box::pin(Ending::Close.run(&item, yes, &global)).await;
             }
+            ItemVerb::Cancel(args) => return Box::pin(args.run(&client, console)).await,
+            ItemVerb::Sales(args) => return Box::pin(args.run(&client, console)).await,
+            ItemVerb::Return(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Delete { item, if_match, erase_sales, yes } => {
                 return Box::pin(Ending::Delete { if_match, erase_sales }.run(&item, yes, &global))
                     .await;

@@ -5,10 +5,10 @@ use holdfast_client::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use holdfast_client::{Client, Movement, MovementPage, path_segment};
 use serde_json::{Value, json};
 
-use super::sheet::cells::{Delimiter, quoted};
-use super::sheet::guard::UserCell;
+use super::sheet::cells::Delimiter;
 use crate::CliError;
-use crate::output::{Console, cell, escape_controls, list_in, lost_output, present, rows};
+use crate::output::listing::{csv_header, csv_line};
+use crate::output::{Console, escape_controls, list_in, lost_output, present, rows};
 use crate::request::item_path;
 use crate::response::decode;
 
@@ -39,15 +39,16 @@ impl MovementsArgs {
         if self.csv && console.is_json() {
             return Err(CliError::Usage("use either --csv or --json".to_owned()));
         }
-        // Without the byte order mark, Excel assumes the system's code page.
-        let mut header = Some(format!("\u{feff}{}", COLUMNS.replace(' ', self.delimiter.as_str())));
+        let mut header = Some(csv_header(COLUMNS.split(' '), self.delimiter));
         let mut all = Vec::new();
         let mut typed = Vec::new();
         let mut lacks_units = false;
         let take = |movements: &[Value], page: MovementPage| {
             lacks_units |= page.movements.iter().any(|movement| movement.change.units.is_none());
             if self.csv {
-                let lines = movements.iter().map(|movement| csv_line(movement, self.delimiter));
+                let lines = movements
+                    .iter()
+                    .map(|movement| csv_line(movement, COLUMNS.split(' '), self.delimiter));
                 header.take().into_iter().chain(lines).for_each(|line| console.line(&line));
             } else {
                 all.extend_from_slice(movements);
@@ -110,16 +111,6 @@ fn gap_of(last: &MovementPage, lacks_units: bool) -> Option<String> {
         return None;
     };
     Some(format!("the rows may not add up to the item's figures: {cause}"))
-}
-
-fn csv_line(movement: &Value, delimiter: Delimiter) -> String {
-    let cells = COLUMNS.split(' ').map(|column| match movement[column].as_str() {
-        Some(time) if column == "at" => quoted(time),
-        Some(text) => UserCell::Text(text).guarded(),
-        None if movement[column] == true => quoted("yes"),
-        None => cell(&movement[column]),
-    });
-    cells.collect::<Vec<_>>().join(delimiter.as_str())
 }
 
 fn table_of(raw: &[Value], movements: &[Movement]) -> comfy_table::Table {

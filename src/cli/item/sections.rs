@@ -3,7 +3,7 @@
 //! A section can never be removed, so nothing is sent unless the whole file fits the item.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use holdfast_client::api::{Problem, ProblemKind};
@@ -24,7 +24,7 @@ use crate::hall::{ChartRow, section_path};
 use crate::json::{read_input_bytes, text_of_input};
 use crate::output::advice::shell_quote;
 use crate::output::format::counted;
-use crate::output::{Console, escape_controls, progress, rows};
+use crate::output::{Console, escape_controls, list_in, progress, rows, table};
 use crate::request::{edit, item_path, send};
 use crate::response::decode;
 
@@ -39,6 +39,9 @@ pub(crate) struct SectionsArgs {
     /// seat in each row.
     #[arg(long)]
     file: Option<PathBuf>,
+    /// Check the file and show its sections, and change nothing. The item need not exist.
+    #[arg(long, requires = "file")]
+    dry_run: bool,
     #[command(flatten)]
     columns: SeatColumns,
     #[command(flatten)]
@@ -80,49 +83,66 @@ impl SectionLimits {
 impl SectionsArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         if let Some(file) = &self.file {
-            self.apply(client, console, file).await?;
+            let bytes = read_input_bytes(file)?;
+            let text = if is_json(&bytes) {
+                text_of_input(file, &bytes)?
+            } else {
+                self.columns.read(bytes, console)?.to_string()
+            };
+            let wanted = sections_in(&text).map_err(|reason| CliError::file(file, reason))?;
+            let before = self.live_sections(client, console).await?;
+            check(&wanted, &before, console)?;
+            self.check_twins(&wanted, &before, console)?;
+            if self.dry_run {
+                return show_dry_run(&wanted, &before, console);
+            }
+            self.apply(client, console, &wanted, &before).await?;
         }
         let plan = client.get(&item_path(&self.item, "/sections")).await?.body;
-        let mut sections: Vec<Value> = decode(&plan["sections"])?;
-        let mut has_requests = false;
-        for row in &mut sections {
-            let section: Section = decode(row)?;
-            let limits: SectionLimits = decode(row)?;
-            has_requests |= limits.mentions_on_request();
-            let marked = ChartRow::all_of(&section).filter(|row| row.is_on_request);
-            row["on_request"] = marked.map(|row| row.places.len()).sum::<usize>().into();
-            row["rows"] = section.rows.len().into();
-            row["blocked"] = limits.blocks().len().into();
-        }
-        let mut columns = vec!["section", "category", "rows", "units", "blocked", "resale"];
-        columns.extend(has_requests.then_some("on_request"));
-        console.data(&plan, || rows(&sections, &columns));
-        Ok(())
+        show_plan(&plan, console)
     }
 
-    async fn apply(&self, client: &Client, console: Console, file: &Path) -> Result<(), CliError> {
-        let bytes = read_input_bytes(file)?;
-        let text = if is_json(&bytes) {
-            text_of_input(file, &bytes)?
-        } else {
-            self.columns.read(bytes, console)?.to_string()
-        };
-        let wanted = sections_in(&text).map_err(|reason| CliError::file(file, reason))?;
-        let before = client.get(&item_path(&self.item, "/sections")).await;
-        if matches!(&before, Err(CallError::Refused(problem)) if problem.status == 404) {
+    /// Returns the item's sections with their names.
+    async fn live_sections(
+        &self,
+        client: &Client,
+        console: Console,
+    ) -> Result<Vec<(String, Value)>, CliError> {
+        let plan = client.get(&item_path(&self.item, "/sections")).await;
+        if matches!(&plan, Err(CallError::Refused(problem)) if problem.status == 404) {
             let item = shell_quote(&self.item);
             console
                 .message(&format!("create the item first: holdfast item create {item} --total 0"));
+            if self.dry_run {
+                return Ok(Vec::new());
+            }
         }
-        let sections: Vec<Value> = decode(&before?.body["sections"])?;
+        let sections: Vec<Value> = decode(&plan?.body["sections"])?;
         let named = |live: Value| decode(&live).map(|it: Section| (it.section, live));
-        let before = sections.into_iter().map(named).collect::<Result<Vec<_>, _>>()?;
-        check(&wanted, &before, console)?;
-        let twins = twins(&wanted, &before)?.into_iter().map(|it| FindingKind::Twins.note(it));
+        Ok(sections.into_iter().map(named).collect::<Result<_, _>>()?)
+    }
+
+    fn check_twins(
+        &self,
+        wanted: &[FileSection<'_>],
+        before: &[(String, Value)],
+        console: Console,
+    ) -> Result<(), CliError> {
+        let twins = twins(wanted, before)?.into_iter().map(|it| FindingKind::Twins.note(it));
         let twins = Vec::from_iter(twins);
         let objections = twins.iter().filter_map(|note| self.accepted.objection(note));
         stop_for_findings(objections, "nothing was changed", console)?;
         twins.iter().for_each(|note| print_note(&note.text, console));
+        Ok(())
+    }
+
+    async fn apply(
+        &self,
+        client: &Client,
+        console: Console,
+        wanted: &[FileSection<'_>],
+        before: &[(String, Value)],
+    ) -> Result<(), CliError> {
         let indicator = progress::bar(wanted.len() as u64, "sections");
         let mut added = 0;
         let mut changed = 0;
@@ -161,6 +181,49 @@ impl SectionsArgs {
         console.message(&format!("sections: {added} added, {changed} changed, {same} unchanged"));
         Ok(())
     }
+}
+
+fn show_plan(plan: &Value, console: Console) -> Result<(), CliError> {
+    let mut sections: Vec<Value> = decode(&plan["sections"])?;
+    let mut has_requests = false;
+    for row in &mut sections {
+        let section: Section = decode(row)?;
+        let limits: SectionLimits = decode(row)?;
+        has_requests |= limits.mentions_on_request();
+        let marked = ChartRow::all_of(&section).filter(|row| row.is_on_request);
+        row["on_request"] = marked.map(|row| row.places.len()).sum::<usize>().into();
+        row["rows"] = section.rows.len().into();
+        row["blocked"] = limits.blocks().len().into();
+    }
+    let mut columns = vec!["section", "category", "rows", "units", "blocked", "resale"];
+    columns.extend(has_requests.then_some("on_request"));
+    console.data(plan, || rows(&sections, &columns));
+    Ok(())
+}
+
+/// Shows a checked file. Its JSON is a hall file, in which aisles and ranks can be edited.
+fn show_dry_run(
+    wanted: &[FileSection<'_>],
+    before: &[(String, Value)],
+    console: Console,
+) -> Result<(), CliError> {
+    let mut table = table(&["section", "state", "units", "runs of neighbours"]);
+    let mut added = 0;
+    let mut new_units = 0;
+    for FileSection { name, body, .. } in wanted {
+        let units = places_of(body)?.len();
+        let is_new = before.iter().all(|(live, _)| live != name);
+        added += usize::from(is_new);
+        new_units += if is_new { units } else { 0 };
+        let state = if is_new { "new" } else { "exists" };
+        let runs = list_in(&body["rows"]).len();
+        table.add_row([name, state, &units.to_string(), &runs.to_string()]);
+    }
+    let sections = Vec::from_iter(wanted.iter().map(|section| &section.body));
+    console.data(&json!({"sections": sections}), || table);
+    let units = counted(new_units, "unit");
+    console.message(&format!("dry run: {} with {units} would be added", counted(added, "section")));
+    Ok(())
 }
 
 /// Returns whether a file begins with a bracket, in UTF-8 or UTF-16.

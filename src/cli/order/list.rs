@@ -1,7 +1,7 @@
-//! `holdfast order list`: the newest orders, or the pick list.
+//! `holdfast order list`: the newest orders, the paid ones by item and time, or the pick list.
 
 use clap::Args;
-use holdfast_client::{Client, PAGE_ORDERS_MAX, Reservation};
+use holdfast_client::{Client, PAGE_ORDERS_MAX, Reservation, path_segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -11,6 +11,7 @@ use crate::output::format::counted;
 use crate::output::{Console, present, rows};
 use crate::request::{PageArgs, next_cursor};
 use crate::response::decode;
+use crate::sales::SoldRange;
 
 #[derive(Debug, Args)]
 pub(crate) struct OrderListArgs {
@@ -20,6 +21,11 @@ pub(crate) struct OrderListArgs {
     /// List the lines that have units to ship, the oldest order first.
     #[arg(long, conflicts_with = "state")]
     unshipped: bool,
+    /// List the paid orders with this item, oldest first. Filed ones are included.
+    #[arg(long, conflicts_with_all = ["state", "unshipped"])]
+    item: Option<String>,
+    #[command(flatten)]
+    range: SoldRange,
     #[command(flatten)]
     page: PageArgs,
 }
@@ -40,7 +46,8 @@ impl OrderListArgs {
             Some(state) => format!("state={state}"),
             None => format!("unshipped={}", self.unshipped),
         };
-        let path = format!("/v1/orders?{filter}");
+        let item = self.item.map_or_default(|item| format!("&item={}", path_segment(&item)));
+        let path = format!("/v1/orders?{filter}{item}{}", self.range.query());
         let body = self.page.joined(client, &path, "orders", PAGE_ORDERS_MAX).await?;
         let OrderListView { orders, omits_old_sales, single_holds } = decode(&body)?;
         if self.unshipped {
@@ -57,7 +64,7 @@ impl OrderListArgs {
         if omits_old_sales {
             console.message(
                 "note: this list leaves out the paid orders that are past their retention. \
-                 `holdfast order find` finds a filed one by its number",
+                 --item and --sold-from list filed ones too",
             );
         }
         if let Some(next) = next_cursor(&body) {
@@ -72,7 +79,7 @@ fn print_orders(console: Console, body: &Value, orders: &[Reservation]) {
     let mut columns = vec!["id", "state", "buyer"];
     columns.extend(present(&orders, &["reference"]));
     columns.push("placed_at");
-    columns.extend(present(&orders, &["expires_at"]));
+    columns.extend(present(&orders, &["expires_at", "sold_at"]));
     columns.push("lines");
     console.data(body, || rows(&orders, &columns));
 }

@@ -97,11 +97,12 @@ pub(super) fn order_row(order: &Reservation) -> Value {
         None if super::lookup::is_emptied(order) => "emptied".into(),
         None => json!(order.state),
     };
+    let sold_at = if order.undated { json!("unknown") } else { json!(order.sold_at) };
     let is_held = order.state == ReservationState::Held;
     json!({
         "id": order.id, "state": state, "buyer": order.buyer, "reference": order.reference,
         "placed_at": order.placed_at, "expires_at": is_held.then_some(order.expires_at),
-        "lines": contents(order),
+        "sold_at": sold_at, "lines": contents(order),
     })
 }
 

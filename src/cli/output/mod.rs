@@ -5,6 +5,7 @@
 pub(super) mod advice;
 pub(super) mod commands;
 pub(super) mod format;
+pub(super) mod listing;
 pub(super) mod long_table;
 pub(super) mod progress;
 pub(super) mod prompt;

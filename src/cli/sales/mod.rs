@@ -11,6 +11,7 @@ pub(super) mod opening;
 mod orders;
 mod record;
 mod recorder;
+mod report;
 mod row;
 mod state;
 
@@ -29,6 +30,7 @@ use super::{CliError, GlobalArgs};
 use directory::{SalesDirectory, SalesDraft};
 use feed::{SalesFeed, SalesGap};
 use orders::SoldOrders;
+pub(super) use report::SoldRange;
 use state::{SalesFile, SalesFileKind, SalesState};
 
 /// A sheet of Excel or LibreOffice has 1,048,576 rows, and the header takes one.
@@ -38,6 +40,8 @@ const ROWS_MAX: u64 = 1_048_575;
 pub(super) enum SalesVerb {
     /// Write the sales and returns since the last run to a numbered CSV file.
     Export(SalesExportArgs),
+    /// Show the units of each item that were sold on a day, or on a range of days.
+    Report(report::SalesReportArgs),
     /// Record paid sales that a restore has lost, so that their units do not sell again.
     Record(record::RecordArgs),
 }
@@ -83,8 +87,13 @@ impl SalesVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let args = match self {
             SalesVerb::Export(args) => args,
+            SalesVerb::Report(args) => return Box::pin(args.run(&global)).await,
             SalesVerb::Record(args) => return Box::pin(args.run(&global)).await,
         };
+        if global.is_for_all_tenants() {
+            let cause = "a directory has one tenant's sales: run the command for each tenant";
+            return Err(CliError::Usage(cause.to_owned()));
+        }
         let client = global.client()?;
         let console = global.console();
         let (directory, state) = SalesDirectory::open(&args.to)?;
@@ -211,7 +220,8 @@ impl SalesExport {
         match gap {
             SalesGap::TooOld => format!(
                 "The cluster no longer has all events since {since}. No file will show the sales \
-                 and returns among the missing events."
+                 and returns among the missing events. `holdfast order list --sold-from TIME` \
+                 still lists the sales, and `holdfast sales report` sums them with their returns."
             ),
             SalesGap::OtherCluster => format!(
                 "The earlier files are from another cluster, or from before a regroup, restore or \

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::access::paged_list::PagedList;
-use crate::events::EventCursor;
+use crate::events::{ALL_TENANTS, EventCursor};
 use crate::{Ledger, UnixMs};
 
 /// The most webhooks of a cluster. Each one scans every event on the sending node.
@@ -24,6 +24,7 @@ pub struct WebhookId(pub u64);
 /// The caller's settings of a webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookSpec {
+    /// A name, or [`ALL_TENANTS`].
     pub tenant: String,
     pub name: String,
     pub url: String,
@@ -33,6 +34,11 @@ pub struct WebhookSpec {
 }
 
 impl WebhookSpec {
+    /// Returns the tenant as callers name it.
+    pub fn shown_tenant(&self) -> &str {
+        if self.tenant == ALL_TENANTS { "*" } else { &self.tenant }
+    }
+
     pub(crate) fn is_named(&self, tenant: &str, name: &str) -> bool {
         self.tenant == tenant && self.name == name
     }

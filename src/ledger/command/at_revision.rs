@@ -14,13 +14,15 @@ pub struct AtRevision {
 pub enum StateChange {
     SetMode(SetMode),
     Collapse(Collapse),
+    Cancel(CancelItem),
 }
 
 impl StateChange {
     pub fn name(&self) -> &ItemName {
         match self {
             StateChange::SetMode(SetMode { name, .. })
-            | StateChange::Collapse(Collapse { name }) => name,
+            | StateChange::Collapse(Collapse { name })
+            | StateChange::Cancel(CancelItem { name }) => name,
         }
     }
 }
@@ -30,12 +32,17 @@ impl From<StateChange> for Command {
         match change {
             StateChange::SetMode(set) => Command::SetMode(set),
             StateChange::Collapse(collapse) => Command::Collapse(collapse),
+            StateChange::Cancel(cancel) => Command::CancelItem(cancel),
         }
     }
 }
 
 impl Handler for AtRevision {
     type Plan = Command;
+
+    fn since(at: &Self) -> SchemaVersion {
+        Command::from(at.change.clone()).since()
+    }
 
     fn destination(at: &Self) -> Destination<'_> {
         Destination::Home(at.change.name().borrowed())

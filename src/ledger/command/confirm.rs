@@ -63,6 +63,9 @@ impl Handler for Confirm {
     }
 
     fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if matches!(plan.effect, HoldEffect::Release) {
+            return ledger.refuse_as_called_off(plan.at);
+        }
         // An expired order must take the stock of its lines again too.
         if plan.grant.is_some() && ledger.head_at(plan.at).is_some() {
             return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
@@ -124,6 +127,10 @@ impl Confirm {
         if confirm.is_second_payment(&hold, ledger) {
             return refuse(Refusal::PaidTwice { hold: ledger.view_of(&hold) });
         }
+        let records_sale = confirm.key == PAID_NOTE;
+        if !records_sale && ledger.cancellation_of(&hold).is_some() {
+            return Ok(hold.change(operation, HoldEffect::Release));
+        }
         let record = hold.record;
         let status = record.status_at(ledger.context.now.0);
         let units = confirm.quantity.unwrap_or(record.quantity);
@@ -154,7 +161,9 @@ impl Confirm {
         }
         let parts = hold.sell_units(units, named, ledger.context.now.0)?;
         let grant = if reacquires { Some(ledger.grant_again(&hold, units)?) } else { None };
-        Ok(Transition { grant, parts, ..hold.change(operation, HoldEffect::Confirm { units }) })
+        let sold_at = if records_sale { None } else { ledger.time_of_new_sale() };
+        let sale = hold.change(operation, HoldEffect::Confirm { units });
+        Ok(Transition { grant, parts, sold_at, ..sale })
     }
 }
 

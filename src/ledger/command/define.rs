@@ -100,6 +100,7 @@ impl Define {
         let per_region = &mut definition.settings.limit_per_region;
         *per_region = per_region.or(item.settings().limit_per_region);
         definition.settings.spares_sales = item.settings().spares_sales;
+        definition.settings.cancelled = item.is_cancelled();
         definition.settings.collapsed = item.is_collapsed();
         definition.settings.shares_shelf = item.settings().shares_shelf;
         definition.settings.closed_in_pause = item.settings().closed_in_pause;

@@ -14,6 +14,14 @@ pub struct EndLine {
     pub(crate) is_sold: bool,
 }
 
+/// The fate of a cart, which its lines share.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LineEnd {
+    /// Has the time of the sale, if that is known.
+    Sold(Option<u64>),
+    Unsold,
+}
+
 impl Handler for EndLine {
     /// `None` if the item is gone. Only an entry may conclude that: the leader's memory can be
     /// behind the replica in which the bucket was seen.
@@ -35,30 +43,43 @@ impl Handler for EndLine {
 
     fn apply(end: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
         let LineRef { buyer, key, .. } = &end.line;
-        let ended = location.and_then(|at| ledger.end_line((buyer, key), at, end.is_sold));
+        let fate = if end.is_sold {
+            LineEnd::Sold(ledger.time_of_cart(&end.line))
+        } else {
+            LineEnd::Unsold
+        };
+        let ended = location.and_then(|at| ledger.end_line((buyer, key), at, fate));
         ended.map_or(Answer::Noted, |at| ledger.answer_at(at, false))
     }
 }
 
 impl Ledger {
+    /// Returns the time of the sale of a line's cart. A cart on another shard was sold just before.
+    fn time_of_cart(&self, line: &LineRef) -> Option<u64> {
+        match line.cart().and_then(|cart| self.hold_at(cart.address())) {
+            Some(cart) => cart.record.sold_at,
+            None => self.time_of_new_sale(),
+        }
+    }
+
     /// Ends a line that is held, and returns its address, or one that was not placed.
     pub(crate) fn end_line(
         &mut self,
         (buyer, key): (&str, &str),
         location: KeyLocation,
-        is_sold: bool,
+        end: LineEnd,
     ) -> Option<RecordAddress> {
         let Some(sequence) = location.sequence else {
             self.void_key(location, Some(buyer), key);
             return None;
         };
         let at = RecordAddress { bucket: location.bucket, slot: location.slot, sequence };
-        let expires = !is_sold && self.is_line_of_late_order(at);
+        let expires = matches!(end, LineEnd::Unsold) && self.is_line_of_late_order(at);
         let mut hour = 0;
         self.revise_at(at, None, |record| {
             hour = record.placed_at / HOUR_MS;
-            if is_sold {
-                record.sell_all();
+            if let LineEnd::Sold(sold_at) = end {
+                record.sell_all(sold_at);
             } else if expires {
                 record.status = RecordStatus::Expired;
             } else {

@@ -16,6 +16,8 @@ mod advance;
 mod archive;
 mod at_revision;
 mod batch;
+mod call_off;
+mod cancel_item;
 mod change_order;
 mod collapse;
 mod configure;
@@ -62,8 +64,10 @@ mod recall;
 mod record_actions;
 mod record_refund;
 mod release;
+mod remove_tenant;
 mod remove_webhook;
 mod retire;
+mod return_cancelled;
 mod return_line;
 mod return_units;
 mod scope;
@@ -88,15 +92,16 @@ mod webhook_reached;
 pub use self::example::SetLabel;
 pub use self::final_adjust::*;
 pub use self::{
-    accept_stock::*, adjust::*, adjust_many::*, archive::*, at_revision::*, batch::*,
-    change_order::*, collapse::*, configure::*, confirm::*, copy_answered::*, count::*, define::*,
-    define_spread::*, delete_at_revision::*, delete_begin::*, delete_unsold::*, draw_value::*,
-    end_line::*, end_referred::*, erase_copy::*, extend::*, gathered::*, give_up_volume::*,
-    irregular::*, lines_ended::*, lines_returned::*, lower_begin::*, lower_commit::*, move_line::*,
-    note_lines::*, note_write_offs::*, open_bucket::*, orders_told::*, place::*,
-    protect::Protection, quotas_met::*, read_line::*, recall::*, record_actions::*,
-    record_refund::*, release::*, remove_webhook::*, retire::*, return_line::*, return_units::*,
-    scope::*, send_stock::*, set_access::*, set_layout::*, set_limits::*, set_link::*, set_mark::*,
+    accept_stock::*, adjust::*, adjust_many::*, archive::*, at_revision::*, batch::*, call_off::*,
+    cancel_item::*, change_order::*, collapse::*, configure::*, confirm::*, copy_answered::*,
+    count::*, define::*, define_spread::*, delete_at_revision::*, delete_begin::*,
+    delete_unsold::*, draw_value::*, end_line::*, end_referred::*, erase_copy::*, extend::*,
+    gathered::*, give_up_volume::*, irregular::*, lines_ended::*, lines_returned::*,
+    lower_begin::*, lower_commit::*, move_line::*, note_lines::*, note_write_offs::*,
+    open_bucket::*, orders_told::*, place::*, protect::Protection, quotas_met::*, read_line::*,
+    recall::*, record_actions::*, record_refund::*, release::*, remove_tenant::*,
+    remove_webhook::*, retire::*, return_cancelled::*, return_line::*, return_units::*, scope::*,
+    send_stock::*, set_access::*, set_layout::*, set_limits::*, set_link::*, set_mark::*,
     set_mode::*, set_order_book::*, set_roster::*, set_schema::*, set_section::*, set_webhook::*,
     settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
@@ -341,10 +346,18 @@ commands! {
     9 MoveLine(MoveLine),
     /// Ends the distribution that a change of quotas has asked for (home shard).
     10 QuotasMet(QuotasMet),
-    /// Pauses, resumes, closes or collapses an item if it has this revision (home shard).
+    /// Pauses, resumes, closes, cancels or collapses an item if it has this revision (home shard).
     10 AtRevision(AtRevision),
     /// Deletes an item that has no open hold and no unshipped sale (home shard).
     12 DeleteUnsold(DeleteUnsold),
+    /// Ends all selling of an item (home shard).
+    12 CancelItem(CancelItem),
+    /// Releases an unpaid hold or order with a cancelled item.
+    12 CallOff(CallOff),
+    /// Takes back a sale of a cancelled item.
+    12 ReturnCancelled(ReturnCancelled),
+    /// Bars or frees the name of a tenant (shard 0).
+    12 RemoveTenant(RemoveTenant),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

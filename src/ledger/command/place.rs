@@ -122,7 +122,7 @@ pub(crate) struct PlacePlan {
     pub(crate) lines: Vec<PlacePlan>,
     /// The units and terms that an order takes over from its predecessor.
     pub(crate) handover: Option<Box<OrderHandover>>,
-    /// Present if the key has an order already.
+    /// Present if the key has a hold already.
     pub(crate) repeat: Option<OrderRepeat>,
 }
 
@@ -246,7 +246,7 @@ impl Ledger {
             // The key has a record, so this is a retry.
             self.check_comparable(place, hold)?;
             self.check_same_request(place, hold, hold.record.check_same_lines(cart.as_deref()))?;
-            return self.replay(hold);
+            return self.plan_calling_off(hold).map_or_else(|| self.replay(hold), Ok);
         }
 
         self.check_terms(place, location, item)?;
@@ -311,6 +311,13 @@ impl Ledger {
             self.plan_cart_role(place, role, item, &mut plan)?;
         }
         Ok(plan)
+    }
+
+    /// Plans the release of a retry's hold, if one of its items is cancelled.
+    pub(crate) fn plan_calling_off(&self, hold: &HoldRef<'_>) -> Option<PlacePlan> {
+        self.cancellation_of(hold)?;
+        let repeat = Some(OrderRepeat::IsCalledOff(hold.address()));
+        Some(PlacePlan { repeat, ..PlacePlan::new(hold.location, Demand::default()) })
     }
 
     /// Answers a retry with the current state of its hold.
@@ -403,8 +410,7 @@ impl Ledger {
             Err(answer) => return *answer,
         };
 
-        // An order that is placed in steps comes here. Its repeat may only begin the payment.
-        if let Some(answer) = self.begin_payment(&plan) {
+        if let Some(answer) = self.apply_repeat(&plan) {
             return answer;
         }
         self.apply_plan(place, hashes, &plan)

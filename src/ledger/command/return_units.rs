@@ -107,7 +107,9 @@ impl Return {
         let arguments = HoldOperation::Return { quantity: quantity.unwrap_or(0), options };
         let (hold, operation) = ledger.operation(&self.hold, &self.tenant, &self.key, arguments)?;
         let record = hold.record;
-        record.check_own_return(options, is_orphan)?;
+        // One date of a season ticket may be cancelled, while the others take place.
+        let leaves_bundle = is_orphan || (hold.item.is_cancelled() && record.is_part());
+        record.check_own_return(options, leaves_bundle)?;
         if options.lines && record.has_requested_lines() {
             ledger.check_vouchers_of_cart(&hold)?;
         }
@@ -126,7 +128,7 @@ impl Return {
         ledger.check_returnable(&hold, units, options)?;
         // A bundle that has outlived its cart would take a share of the rest once more.
         let rule = "must be left out: without its bundle, a part comes back whole";
-        require(!is_orphan || units == all, "quantity", rule)?;
+        require(!leaves_bundle || units == all, "quantity", rule)?;
         // The retry of a return without a receipt must find nothing to take. Units never become
         // unshipped again, but the next parcel may have left.
         let units_left = if options.after_shipment { record.sold } else { all };

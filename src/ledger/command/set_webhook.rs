@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::cluster::webhooks::*;
-use crate::events::EventCursor;
+use crate::events::{ALL_TENANTS, ALL_TENANTS_SINCE, EventCursor};
 
 /// Sets a webhook (shard 0). The node checks the URL's origin, which is not replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,10 @@ pub enum WebhookReply {
 impl Handler for SetWebhook {
     type Plan = (usize, WebhookRecord);
 
+    fn since(set: &Self) -> SchemaVersion {
+        if set.spec.tenant == ALL_TENANTS { ALL_TENANTS_SINCE } else { SchemaVersion(5) }
+    }
+
     fn destination(_: &Self) -> Destination<'_> {
         Destination::Shard(ROSTER_SHARD)
     }
@@ -35,7 +39,9 @@ impl Handler for SetWebhook {
     fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         ledger.check_shard(ROSTER_SHARD)?;
         let WebhookSpec { tenant, name, url, item, types } = &set.spec;
-        validate::name("tenant", tenant)?;
+        if tenant != ALL_TENANTS {
+            validate::name("tenant", tenant)?;
+        }
         validate::name("name", name)?;
         let fits = |text: &str| text.len() <= WEBHOOK_TEXT_BYTES_MAX;
         require(fits(url), "url", "is too long")?;

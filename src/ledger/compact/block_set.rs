@@ -52,9 +52,14 @@ impl<K: Ord + Copy> BlockSet<K> {
 
     /// Iterates over the keys above `start`, the least first.
     pub(crate) fn ascending_after(&self, start: K) -> impl Iterator<Item = K> {
+        self.ascending_from(start).skip_while(move |key| *key == start)
+    }
+
+    /// As [`BlockSet::ascending_after`], and includes `start`.
+    pub(crate) fn ascending_from(&self, start: K) -> impl Iterator<Item = K> {
         let first = self.0.range(..=start).next_back().map_or(start, |(bound, _)| *bound);
         let keys = self.0.range(first..).flat_map(|(_, block)| block.iter().copied());
-        keys.skip_while(move |key| *key <= start)
+        keys.skip_while(move |key| *key < start)
     }
 
     /// Iterates over the keys below `end`, the greatest first.

@@ -243,6 +243,8 @@ rules! {
         RegionsAreLocalByDefault,
         /// Before, an exchange of a bundle took the parts that its item had then.
         ExchangeKeepsParts,
+        /// Before, a record did not store the time of its sale.
+        SaleHasTime,
     }
 }
 

@@ -2,6 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::SchemaVersion;
+
+/// Stands for every tenant in a filter and in a webhook. No tenant can have this name, so none
+/// ever reads another's events through it.
+pub const ALL_TENANTS: &str = "";
+pub const ALL_TENANTS_SINCE: SchemaVersion = SchemaVersion(12);
+
 /// The kind of an event. Its number is stored, so new kinds go last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
@@ -77,6 +84,7 @@ impl EventKinds {
 /// The events that a reader wants. Part of the peer format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventFilter {
+    /// A name, or [`ALL_TENANTS`].
     pub tenant: String,
     pub item: Option<String>,
     pub kinds: EventKinds,
@@ -84,7 +92,11 @@ pub struct EventFilter {
 
 impl EventFilter {
     pub(super) fn admits(&self, tenant: &str, item: &str) -> bool {
-        self.tenant == tenant && self.item.as_deref().is_none_or(|wanted| wanted == item)
+        self.admits_tenant(tenant) && self.item.as_deref().is_none_or(|wanted| wanted == item)
+    }
+
+    pub(super) fn admits_tenant(&self, tenant: &str) -> bool {
+        self.tenant == tenant || self.tenant == ALL_TENANTS
     }
 }
 

@@ -16,6 +16,7 @@ mod cursor;
 mod figures;
 mod filter;
 mod form;
+mod latest;
 mod movements;
 mod reader;
 pub(super) mod recorder;
@@ -24,7 +25,8 @@ pub use causes::MovementKind;
 pub use cursor::{EventCursor, EventPosition};
 pub use figures::StockFigures;
 pub(crate) use filter::EventKind;
-pub use filter::{EventFilter, EventKinds};
+pub use filter::{ALL_TENANTS, ALL_TENANTS_SINCE, EventFilter, EventKinds};
+pub use latest::LatestEvents;
 pub use movements::{MovementFinder, StockMovement, entry_time};
 pub use reader::{EntryEvents, EventData, HoldMovement, LedgerEvent};
 

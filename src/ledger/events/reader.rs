@@ -34,6 +34,7 @@ pub struct LedgerEvent<'a> {
     /// The number of the event within its entry, from 0. Filters do not change it.
     pub step: u32,
     pub time: UnixMs,
+    pub tenant: &'a str,
     pub item: &'a str,
     pub data: EventData<'a>,
 }
@@ -84,7 +85,7 @@ impl HoldMovement {
 pub(super) struct BucketNote<'a> {
     pub(super) key: BucketRef,
     ordinal: RegionOrdinal,
-    tenant: &'a str,
+    pub(super) tenant: &'a str,
     item: &'a str,
     pub(super) region: &'a str,
     /// Present if the bucket has a `stock.changed`.
@@ -298,22 +299,24 @@ impl<'a> EntryEvents<'a> {
                 let (view, returned) = self.hold_of(bucket, hold)?;
                 let effect = self.effects.get(&hold.end).copied().unwrap_or_default();
                 let data = EventData::Hold { view, returned, effect };
-                Some(LedgerEvent { kind, index, step, time, item: bucket.item, data })
+                let BucketNote { tenant, item, .. } = *bucket;
+                Some(LedgerEvent { kind, index, step, time, tenant, item, data })
             })
         });
         let stock = changed().zip(first_stock..).filter_map(move |((note, figures), step)| {
             let kind = EventKind::StockChanged;
             let adjustments =
                 note.causes.iter().filter(|it| it.kind.is_adjustment() && !it.is_mark()).collect();
-            let BucketNote { key: bucket, item, region, is_wanted, .. } = *note;
+            let BucketNote { key: bucket, tenant, item, region, is_wanted, .. } = *note;
             let data = EventData::Stock { bucket, region, figures, adjustments };
-            let event = LedgerEvent { kind, index, step, time, item, data };
+            let event = LedgerEvent { kind, index, step, time, tenant, item, data };
             (is_wanted && wants(kind, step)).then_some(event)
         });
         let items = self.items.iter().zip(first_item..).filter_map(move |((kind, view), step)| {
             let kind = *kind;
             let ItemName { tenant, item } = &view.name;
-            let event = LedgerEvent { kind, index, step, time, item, data: EventData::Item(view) };
+            let data = EventData::Item(view);
+            let event = LedgerEvent { kind, index, step, time, tenant, item, data };
             (self.filter.admits(tenant, item) && wants(kind, step)).then_some(event)
         });
         holds.chain(stock.chain(items).map(Some))

@@ -122,6 +122,10 @@ impl RecentSales {
         }
     }
 
+    pub(crate) fn forget_tenant(&mut self, tenant: &str) {
+        self.tenants.remove(tenant);
+    }
+
     pub(crate) fn of_item(&self, item: ItemRef) -> &[SalesPoint] {
         self.items.get(&item).map_or(&[], |series| &series.0)
     }

@@ -42,7 +42,10 @@ impl Bucket {
     pub(crate) fn has_duties(&self, item: &StoredItem) -> bool {
         self.must_tell_orders
             || (!item.record.retired
-                && (self.stock.unsettled() > 0 || self.owes_write_offs() || self.must_drain(item)))
+                && (self.stock.unsettled() > 0
+                    || self.owes_write_offs()
+                    || self.must_drain(item)
+                    || self.must_call_off(item)))
     }
 
     fn must_drain(&self, item: &StoredItem) -> bool {
@@ -137,6 +140,9 @@ impl Ledger {
             duties.push(Duty::ReportWriteOffs { note, home });
         }
         duties.extend(item.filter(|it| bucket.must_drain(it)).map(|_| Duty::Drain(bucket.key)));
+        if item.is_some_and(|item| bucket.must_call_off(item)) {
+            duties.push(Duty::CallOff { bucket: bucket.key, held: bucket.stock.held() });
+        }
         for (peer, pair) in bucket.stock.pairs().iter().filter(|(_, pair)| pair.sent > pair.acked) {
             let to = BucketRef { bucket: *peer, ..bucket.key };
             let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);

@@ -8,6 +8,7 @@ pub(super) mod find;
 pub(super) mod hold_list;
 pub(super) mod search;
 pub(super) mod sold_out;
+pub(crate) mod tenants;
 mod verdict;
 
 use serde::{Deserialize, Serialize};
@@ -155,6 +156,8 @@ pub enum Found {
 pub enum Duty {
     /// Send the free units of this dormant bucket to bucket 0.
     Drain(BucketRef),
+    /// Propose the `calls_to_end` of a cancelled item's bucket, which still holds these units.
+    CallOff { bucket: BucketRef, held: u64 },
     /// Propose the note for bucket 0 on the shard `home`, and then here as it is.
     ReportWriteOffs { note: NoteWriteOffs, home: ShardId },
     /// Propose the bucket's `notes_of_erasure` on the shard `home`, and then `OrdersTold` here.

@@ -35,16 +35,21 @@ pub(crate) struct ShopShares {
     sums: BucketShares,
 }
 
-/// A record's shares of the state that its bucket keeps: shipments and seats.
+/// A record's shares of the state that its bucket keeps.
 pub(crate) struct BucketShares {
     shipments: ShipShare,
     seats: Option<UnitShare>,
+    time_of_sale: Option<u64>,
 }
 
 impl BucketShares {
     #[inline]
     fn of(record: &HoldRecord<'_>) -> BucketShares {
-        BucketShares { shipments: ShipShare::of(record), seats: UnitShare::of(record) }
+        BucketShares {
+            shipments: ShipShare::of(record),
+            seats: UnitShare::of(record),
+            time_of_sale: record.time_of_sale(),
+        }
     }
 }
 
@@ -170,9 +175,10 @@ impl Bucket {
             self.fault |= !is_listed;
         }
         self.count_shipments(slot, ShipShare::default(), ShipShare::of(record));
+        self.list_sale(at, None, record.time_of_sale());
     }
 
-    /// Updates the bucket's shipments and seats to a changed record.
+    /// Updates the bucket's shipments, times of sale and seats to a changed record.
     #[inline]
     pub(crate) fn replace_shop_shares(
         &mut self,
@@ -183,6 +189,7 @@ impl Bucket {
     ) {
         let RecordAddress { slot, sequence, .. } = at;
         self.count_shipments(slot, before.sums.shipments, after.shipments);
+        self.list_sale(at, before.sums.time_of_sale, after.time_of_sale);
         self.move_units(
             (slot, sequence),
             before.sums.seats.as_ref(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::UnixMs;
 use holdfast_ledger::cluster::access::{
-    AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState,
+    AccessMark, AccessPages, TenantLimits, TenantRemoval, TenantStage, TokenRecord, TokenState,
 };
 use parking_lot::RwLock;
 
@@ -86,12 +86,16 @@ pub(crate) enum Denial {
     Stale,
 }
 
+/// The names that a deletion has concerned.
+pub(crate) type Removals = Arc<BTreeMap<String, TenantRemoval>>;
+
 #[derive(Default)]
 struct AccessTable {
     /// The revision of `tokens` and `tenants`.
     revision: u64,
     tokens: BTreeMap<String, Arc<TokenRecord>>,
     tenants: BTreeMap<String, Arc<Tenant>>,
+    removals: Removals,
     /// The newest mark from the disk, the replica or a peer. It decides the mode.
     known: AccessMark,
     /// The mark on disk.
@@ -199,6 +203,8 @@ impl AccessControl {
         }
         let tokens = pages.tokens().map(|one| (one.id.clone(), Arc::new(one.clone())));
         let tokens: BTreeMap<_, _> = tokens.collect_tree();
+        let removals = pages.removals().map(|one| (one.tenant.clone(), one.clone()));
+        let removals = Arc::new(removals.collect_tree());
         let limits = pages.tenants();
         let limits_placements =
             limits.values().any(|of| of.holds.is_some() || of.buyer_attempts_per_minute.is_some());
@@ -211,6 +217,7 @@ impl AccessControl {
         table.known = table.known.merge(mark);
         table.revision = mark.revision;
         table.tokens = tokens;
+        table.removals = removals;
         self.limits_placements.store(limits_placements, Ordering::Relaxed);
         self.has_several_tenants.store(table.tenants.len() > 1, Ordering::Relaxed);
         self.generation.fetch_add(1, Ordering::Release);
@@ -340,6 +347,23 @@ impl AccessControl {
     /// Returns a tenant that has limits or a token.
     pub(crate) fn tenant(&self, name: &str) -> Option<Arc<Tenant>> {
         self.table.read().tenants.get(name).cloned()
+    }
+
+    pub(crate) fn removals(&self) -> Removals {
+        Arc::clone(&self.table.read().removals)
+    }
+
+    /// Returns whether a tenant is deleted, or is being deleted.
+    ///
+    /// # Errors
+    ///
+    /// [`Denial::Stale`] while a replica that has started may lack a deletion.
+    pub(crate) fn is_barred(&self, name: &str) -> Result<bool, Denial> {
+        let table = self.table.read();
+        if table.revision < table.revision_min {
+            return Err(Denial::Stale);
+        }
+        Ok(table.removals.get(name).is_some_and(|removal| removal.stage != TenantStage::Open))
     }
 
     /// Returns the limits of a tenant, which may be none.

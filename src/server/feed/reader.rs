@@ -18,6 +18,7 @@ use super::readers::ReaderLimit;
 use super::removal::RemovalDelay;
 use super::retention::{EventLoss, complete_after, kept_by_each, loss_warning};
 use super::scan::{EventEncoder, EventScanner, ScanOutcome, ScanRequest};
+use crate::access::AccessControl;
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
 use crate::storage::Identity;
@@ -63,6 +64,7 @@ impl EventFeed {
         store: Arc<EventStore>,
         router: Arc<Router>,
         identity: &Identity,
+        access: &Arc<AccessControl>,
         readers_max: usize,
         encode: EventEncoder,
     ) -> io::Result<Arc<EventFeed>> {
@@ -70,7 +72,7 @@ impl EventFeed {
         Ok(Arc::new(EventFeed {
             freshness: Freshness::new(Arc::clone(&peers), Arc::clone(&store)),
             readers: ReaderLimit::new(readers_max),
-            scanner: EventScanner::start(store, identity, encode)?,
+            scanner: EventScanner::start(store, identity, Arc::clone(access), encode)?,
             peers,
             removal: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -188,6 +190,7 @@ impl EventFeed {
 
     /// Scans each shard once. Returns the number of shards that have more entries.
     async fn fill(&self, page: &mut EventPage, query: &FeedQuery) -> Result<usize, FeedError> {
+        self.skip_former_owner(&mut page.next, &query.filter.tenant);
         let ends = self.now().shards;
         // The first shard varies with the cursor, so that a busy shard cannot starve the others.
         let first = xxhash_rust::xxh3::xxh3_64(page.next.to_string().as_bytes()) as usize;
@@ -217,6 +220,15 @@ impl EventFeed {
             }
         }
         Ok(page.next.shards.iter().zip(&ends).filter(|(at, end)| at < end).count())
+    }
+
+    /// Moves a cursor past the events of a deleted tenant that had this name. Their loss is no gap.
+    fn skip_former_owner(&self, cursor: &mut EventCursor, tenant: &str) {
+        let removals = self.scanner.access.removals();
+        let Some(removal) = removals.get(tenant) else { return };
+        for (position, shard) in cursor.shards.iter_mut().zip((0..).map(ShardId)) {
+            *position = removal.hidden_end(cursor.cluster, shard).max(*position);
+        }
     }
 
     /// Scans this node's record, or else a peer's.

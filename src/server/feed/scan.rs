@@ -9,6 +9,7 @@ use holdfast_ledger::events::{EntryEvents, EventFilter, EventPosition, LedgerEve
 use serde::{Deserialize, Serialize};
 
 use super::page::{FeedEvent, PAGE_BYTES_MAX};
+use crate::access::AccessControl;
 use crate::storage::events::{EventStore, ShardEvents};
 use crate::storage::{Identity, PageWorker};
 
@@ -57,6 +58,7 @@ pub(super) struct EventScanner {
     pub(super) cluster: u32,
     pub(super) tag_key: [u8; 16],
     encode: EventEncoder,
+    pub(super) access: Arc<AccessControl>,
     pub(super) worker: PageWorker,
 }
 
@@ -71,13 +73,14 @@ impl EventScanner {
     pub(super) fn start(
         store: Arc<EventStore>,
         identity: &Identity,
+        access: Arc<AccessControl>,
         encode: EventEncoder,
     ) -> io::Result<EventScanner> {
         let [a, b, c, d, ..] = identity.cluster_id;
         let cluster = u32::from_be_bytes([a, b, c, d]);
         let tag_key = identity.settings.tag_key;
         let worker = PageWorker::named("events-read")?;
-        Ok(EventScanner { store, cluster, tag_key, encode, worker })
+        Ok(EventScanner { store, cluster, tag_key, encode, access, worker })
     }
 
     pub(super) async fn scan(&self, request: &ScanRequest) -> io::Result<ScanOutcome> {
@@ -111,6 +114,11 @@ impl EventScanner {
         let mut scanned = 0;
         'blocks: while next.index < end && scanned < SCAN_BYTES_MAX {
             let Some(block) = shard.block_after(next.index)? else {
+                if let Some(through) = shard.end_of_harmless_loss(next.index, &request.filter) {
+                    next = EventPosition::end_of(through.min(end));
+                    scanned += BLOCK_COST_BYTES;
+                    continue;
+                }
                 if scanned == 0 {
                     return Ok(ScanOutcome::Missing);
                 }
@@ -145,8 +153,12 @@ impl EventScanner {
         let entry = EntryEvents::parse(index, notes, &request.filter, &self.tag_key);
         let entry = entry.ok_or_else(malformed)?;
         let shard = request.shard;
+        let removals = self.access.removals();
         for event in entry.events(first) {
             let event = event.ok_or_else(malformed)?;
+            if removals.get(event.tenant).is_some_and(|it| it.hides(self.cluster, shard, index)) {
+                continue;
+            }
             let step = event.step;
             let time = event.time;
             let start = json.len();

@@ -33,6 +33,7 @@ mod reports;
 mod request;
 mod response;
 mod route;
+mod sales;
 mod schema_gate;
 mod seats;
 mod server;

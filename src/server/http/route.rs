@@ -21,7 +21,7 @@ use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::seats::{map, sections};
 use super::state::HttpState;
-use super::{batch, catalog, dashboard, events, health, metrics, openapi, orders, webhooks};
+use super::{batch, catalog, dashboard, events, health, metrics, openapi, orders, sales, webhooks};
 
 macro_rules! routes {
     ($(
@@ -251,6 +251,17 @@ routes! {
     Docs GET "/docs" docs Public => openapi::page::{read, read_doc};
     CollapseItem POST "/v1/items/{item}/collapse" collapse_item Tenant(CONFIGURE)
         => items::{collapse, collapse_doc};
+    CancelItem POST "/v1/items/{item}/cancel" cancel_item Tenant(CONFIGURE)
+        => items::cancellation::{cancel, cancel_doc};
+    ListSales GET "/v1/items/{item}/sales" list_sales Tenant(READ) => sales::list::{read, read_doc};
+    ReturnSales POST "/v1/items/{item}/returns" return_sales Tenant(CONFIGURE)
+        => sales::returns::{run, run_doc};
+    ReadSalesReport GET "/v1/sales-report" read_sales_report Tenant(READ)
+        => sales::report::{read, read_doc};
+    DeleteTenant DELETE "/admin/v1/tenants/{tenant}" delete_tenant Cluster(OPERATE)
+        => access::removal::{delete, delete_doc};
+    FreeTenant POST "/admin/v1/tenants/{tenant}/free" free_tenant Cluster(OPERATE)
+        => access::removal::{free, free_doc};
 }
 
 /// The path under `/v1/orders/{id}` of a call on a hold.

@@ -99,8 +99,8 @@ impl NodeStartup<'_> {
         service.attach_access(access);
         service.reports.get_or_init(|| self.controller.reports.clone());
         let router = Arc::clone(&service.router);
-        let readers_max = config.events.readers_max;
-        let feed = EventFeed::start(events, router, &self.identity, readers_max, encode_event)
+        let readers = config.events.readers_max;
+        let feed = EventFeed::start(events, router, &self.identity, access, readers, encode_event)
             .map_err(|error| NodeError::io("the reader of events", error))?;
         let feed = Arc::clone(service.feed.get_or_init(|| feed));
         let backups = self.start_backups(&service, Arc::clone(&clocks))?;

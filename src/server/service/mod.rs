@@ -49,6 +49,7 @@ pub(crate) use reads::items::{LocalStock, shards_of};
 pub(crate) use reads::pace::ReadPace;
 pub(crate) use reads::paid::SalesCheckError;
 pub(crate) use reads::sales::SalesHistory;
+pub(crate) use reads::sales_by_time::{SaleRange, SaleTotals};
 pub use reports::ReportWriter;
 pub(crate) use reports::{ReportHook, ask_members};
 pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};

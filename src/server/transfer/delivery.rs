@@ -16,6 +16,7 @@ use holdfast_ledger::{
 };
 use tokio::sync::watch;
 
+use super::cancellation::call_off;
 use super::exchange::StockExchange;
 use super::layout_upkeep::LayoutUpkeep;
 use super::lowering::advance_lowering;
@@ -40,6 +41,7 @@ enum DutyKey {
     Item(ItemRef),
     Report(BucketRef),
     Drain(BucketRef),
+    CallOff(BucketRef),
 }
 
 type BucketPair = (BucketRef, BucketId);
@@ -124,7 +126,7 @@ impl Delivery {
             }
         }
         self.attempts.forget_settled(|name| match name {
-            DutyKey::Deliver(_) | DutyKey::Report(_) | DutyKey::Drain(_) => {
+            DutyKey::Deliver(_) | DutyKey::Report(_) | DutyKey::Drain(_) | DutyKey::CallOff(_) => {
                 next.has_passed_buckets()
             }
             DutyKey::Copy(..) | DutyKey::Item(_) => next.has_passed_items(),
@@ -162,6 +164,7 @@ fn key_of(duty: &Duty) -> (DutyKey, u64) {
     match duty {
         Duty::Deliver { accept, .. } => (DutyKey::Deliver((accept.to, accept.from)), accept.sent),
         Duty::ReportWriteOffs { note, .. } => (DutyKey::Report(note.at), note.units),
+        Duty::CallOff { bucket, held } => (DutyKey::CallOff(*bucket), *held),
         Duty::Drain(bucket) => (DutyKey::Drain(*bucket), 0),
         Duty::TellOrders { bucket, .. } => (DutyKey::Report(*bucket), 0),
         Duty::Configure { shard, configure } => {
@@ -183,6 +186,7 @@ async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
             exchange.execute(home, Command::NoteWriteOffs(at_home)).await == Some(Answer::Noted)
                 && exchange.execute(shard, Command::NoteWriteOffs(note)).await.is_some()
         }
+        Duty::CallOff { bucket, .. } => call_off(exchange, shard, bucket).await,
         Duty::Drain(bucket) => exchange.drain(shard, bucket).await,
         Duty::TellOrders { bucket, home } => {
             tell_orders(exchange, (shard, bucket), home).await.is_some()

@@ -12,6 +12,7 @@
 
 mod agenda;
 mod balancer;
+mod cancellation;
 mod delivery;
 mod distribution;
 mod donor;

@@ -68,7 +68,11 @@ pub(crate) fn carry_duty(
             let answer = send(home, Command::NoteWriteOffs(NoteWriteOffs { at, ..note }));
             return (answer == Answer::Noted).then_some(Command::NoteWriteOffs(note));
         }
-        Duty::Lower { .. } | Duty::Delete { .. } | Duty::Drain(_) | Duty::TellOrders { .. } => {
+        Duty::Lower { .. }
+        | Duty::Delete { .. }
+        | Duty::Drain(_)
+        | Duty::CallOff { .. }
+        | Duty::TellOrders { .. } => {
             return None;
         }
     };

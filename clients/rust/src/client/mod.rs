@@ -96,7 +96,7 @@ pub use order_change::{LineReturn, OrderChange};
 pub use problem::{Problem, WAS_REMOVED};
 pub use purchase::{Purchase, PurchaseLine};
 pub use receipts::KeyReceipt;
-pub use reservation::{Reservation, ReservationState, UndeliverableUnits};
+pub use reservation::{Cancellation, Reservation, ReservationState, UndeliverableUnits};
 #[doc(hidden)]
 pub use returned::{is_cart, is_exchanged, is_restored_alone};
 pub use sections::{RowPlace, Section, SectionRow, UnitState};

@@ -41,6 +41,9 @@ fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]
     Some(match (segments.next()?, segments.next(), segments.next()) {
         ("holds", None, _) => &["\"holds\""],
         ("orders", None, _) if is_read => &["\"orders\""],
+        ("items", _, Some("sales")) if is_read => &["\"sales\""],
+        ("items", _, Some("returns")) => &["\"sales\""],
+        ("items", _, Some("cancel")) => &["\"item\""],
         ("holds" | "orders" | "sales", ..) | ("items", _, Some("holds" | "sales")) => {
             &["\"extends_left\""]
         }
@@ -65,7 +68,7 @@ fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]
         ("items", _, Some("operations")) => &["\"steps\""],
         ("items", _, Some("transfers")) if is_read => &["\"transfers\""],
         ("items", _, Some("transfers")) => &["\"accepted\""],
-        ("catalog" | "sold-out", ..) => &["\"items\""],
+        ("catalog" | "sold-out" | "sales-report", ..) => &["\"items\""],
         ("sales:check", ..) => &["\"calls\""],
         ("sales-history", ..) => &["\"minutes\""],
         ("self", ..) => &["\"tenant\""],

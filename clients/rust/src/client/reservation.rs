@@ -143,9 +143,32 @@ pub struct Reservation {
     /// The time at which a hold that waited got its units.
     #[serde(default, skip_serializing_if = "is_default")]
     pub offered_at: Option<Timestamp>,
+    /// For a released hold, the cancellation that has ended it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cancelled: Option<Box<Cancellation>>,
+    /// The units that the bulk return of the hold's cancelled item has taken back.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub returned_in_bulk: u64,
+    /// In a list of orders by item or by time, the time of the sale.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sold_at: Option<Timestamp>,
+    /// Whether that time is unknown, so that `sold_at` is the time of the placement.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undated: bool,
     /// Whether an earlier attempt or call had made this placement or change. False in a read.
     #[serde(skip)]
     pub replayed: bool,
+}
+
+/// The cause of the release of a hold or an order with a cancelled item.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Cancellation {
+    /// The cancelled item.
+    pub item: String,
+    /// The index of the requested line that has the item, or a bundle with it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub line: Option<usize>,
 }
 
 /// Paid units of an order whose item was deleted before they shipped.

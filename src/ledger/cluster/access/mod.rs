@@ -4,8 +4,10 @@
 
 pub(crate) mod paged_list;
 mod records;
+mod removal;
 
 pub use records::*;
+pub use removal::*;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +31,7 @@ pub struct AccessPages {
     pub(crate) tokens: PagedList<TokenRecord, 32>,
     /// A record without limits is a free position.
     pub(crate) tenants: PagedList<TenantRecord, 32>,
+    pub(crate) removals: PagedList<TenantRemoval, 16>,
     /// A ring: see [`action_position`].
     pub(crate) actions: PagedList<ActionRecord, 16>,
 }
@@ -44,6 +47,7 @@ impl AccessPages {
             header: Singleton::new(PageKind::Access),
             tokens: PagedList::new(PageKind::Tokens),
             tenants: PagedList::new(PageKind::Tenants),
+            removals: PagedList::new(PageKind::Removals),
             actions: PagedList::new(PageKind::Actions),
         }
     }
@@ -64,6 +68,10 @@ impl AccessPages {
         let limited = self.tenants.iter().filter(|tenant| !tenant.is_free());
         all.extend(limited.map(|tenant| (tenant.name.clone(), tenant.limits)));
         all
+    }
+
+    pub fn removals(&self) -> impl Iterator<Item = &TenantRemoval> {
+        self.removals.iter()
     }
 
     /// Returns the kept actions with their numbers, newest first.

@@ -187,6 +187,7 @@ impl Ledger {
                 | Kind::Access
                 | Kind::Tokens
                 | Kind::Tenants
+                | Kind::Removals
                 | Kind::Actions
                 | Kind::Webhooks => (ROSTER_SHARD, key),
                 Kind::Meta

@@ -82,6 +82,7 @@ impl Ledger {
             PageKind::Access => self.access.header.encode(),
             PageKind::Tokens => self.access.tokens.encode(page),
             PageKind::Tenants => self.access.tenants.encode(page),
+            PageKind::Removals => self.access.removals.encode(page),
             PageKind::Actions => self.access.actions.encode(page),
             PageKind::Webhooks => self.webhooks.encode(page),
         }
@@ -106,6 +107,7 @@ impl Ledger {
             access.header.page(),
             access.tokens.page_after(page),
             access.tenants.page_after(page),
+            access.removals.page_after(page),
             access.actions.page_after(page),
             self.webhooks.page_after(page),
             self.volumes.page_after(page),

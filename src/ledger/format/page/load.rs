@@ -133,6 +133,7 @@ impl PageLoader {
             PageKind::Access => access.header.load(page, body, context, |_| true),
             PageKind::Tokens => access.tokens.load(page, body, context),
             PageKind::Tenants => access.tenants.load(page, body, context),
+            PageKind::Removals => access.removals.load(page, body, context),
             PageKind::Actions => access.actions.load(page, body, context),
             PageKind::Webhooks => self.ledger.webhooks.load(page, body, &mut self.ledger.context),
         };
@@ -316,6 +317,8 @@ impl PageLoader {
         ledger.items.iter().for_each(|(key, item)| ledger.context.paused_items.note(key, item));
         let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
         ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
+        ledger.context.may_have_cancelled_items =
+            ledger.items.iter().any(|(_, item)| item.is_cancelled());
         ledger.schedule_window_events();
         earmark(ledger);
         ledger.load_halls(self.sections)?;

@@ -75,6 +75,8 @@ pub(crate) enum PageKind {
     FiledUnits = 25,
     /// The distance from ledger time to the calendar.
     Calendar = 26,
+    /// The deleted tenants, on shard 0.
+    Removals = 27,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -186,6 +188,7 @@ impl PageId {
             PageKind::Volumes,
             PageKind::FiledUnits,
             PageKind::Calendar,
+            PageKind::Removals,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

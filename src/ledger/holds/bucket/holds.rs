@@ -4,6 +4,7 @@ use super::deadlines::Deadlines;
 use super::filed_units::FiledUnits;
 use super::slots::Slots;
 use crate::compact::{Empty, LazyBox, SmallMap};
+use crate::holds::bucket::sale_times::SaleTimes;
 use crate::holds::totals::TotalsShare;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -27,6 +28,8 @@ pub(crate) struct BucketHolds {
     pub(crate) generations: SmallMap<u64, u64>,
     /// Records that are kept for their sale only, by hour of placement.
     pub(crate) sales: SmallMap<u64, u64>,
+    /// The records that were ever sold, by their time of sale.
+    pub(crate) sale_times: SaleTimes,
     /// The records in `sales` that have unshipped units.
     pub(crate) unshipped: SmallMap<u64, u64>,
     /// The records that are kept for a retry, by hour of placement and end of that time.
@@ -50,6 +53,7 @@ impl Empty for BucketHolds {
         counts: HoldCounts { held: 0, sold: 0, ended: 0, retained: 0 },
         generations: SmallMap::new(),
         sales: SmallMap::new(),
+        sale_times: SaleTimes::new(),
         unshipped: SmallMap::new(),
         kept_until: SmallMap::new(),
         shipped: 0,

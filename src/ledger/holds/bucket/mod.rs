@@ -16,6 +16,7 @@ pub(crate) mod pages;
 mod records;
 mod retained;
 pub(crate) mod retention;
+pub(crate) mod sale_times;
 mod slots;
 pub(crate) mod transfers;
 pub(crate) mod watermarks;

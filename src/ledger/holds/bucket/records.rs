@@ -203,6 +203,7 @@ impl Bucket {
         let contribution = Contribution::of(&record);
         let shipments = indexes.remove(at, &record, context);
         let stage = Stage::of(&record);
+        let time_of_sale = record.time_of_sale();
         let hour = record.placed_at / HOUR_MS;
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
@@ -212,6 +213,7 @@ impl Bucket {
             self.leave_generation(stage, hour);
         }
         self.count_shipments(slot, shipments, Default::default());
+        self.list_sale(at, time_of_sale, None);
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), context);
         let records = self.holds.slots.get_mut(slot);

@@ -11,6 +11,7 @@ use crate::holds::record::order_parts::ExchangedUnits;
 use crate::holds::record::order_parts::PayBy;
 use crate::holds::record::order_parts::Renews;
 use crate::holds::record::order_parts::{AddedBy, OrderChanges};
+use crate::shop::cancellation::{CalledOff, ReturnedInBulk};
 use crate::shop::cart::{AttachedLine, BundleFacts};
 use crate::shop::order::erased::ErasedLines;
 use crate::{HoldId, HoldWait, Ledger, SchemaVersion, UnixMs};
@@ -66,6 +67,12 @@ pub struct HoldFacts {
     pub exchanged: Option<u64>,
     #[serde(skip_serializing_if = "is_default")]
     pub erased: Option<Box<ErasedLines>>,
+    /// The cancellation that has released the hold.
+    #[serde(skip_serializing_if = "is_default")]
+    pub called_off: Option<Box<CalledOff>>,
+    /// The units that the bulk return of the hold's cancelled item has taken back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub returned_in_bulk: u64,
 }
 
 impl HoldFacts {
@@ -94,9 +101,13 @@ impl HoldFacts {
             leaves_lines,
             exchanged,
             erased,
+            called_off,
+            returned_in_bulk,
         } = self;
         let is_changed = changes.is_some() || added_by.is_some();
-        if exchanged.is_some() || erased.is_some() {
+        if called_off.is_some() || *returned_in_bulk > 0 {
+            SchemaVersion(12)
+        } else if exchanged.is_some() || erased.is_some() {
             SchemaVersion(9)
         } else if pay_by.is_some()
             || renews.is_some()
@@ -145,6 +156,8 @@ impl HoldRecord<'_> {
             facts.added_by = self.parts.get().map(|AddedBy(change)| change);
             facts.exchanged = self.parts.get().map(|ExchangedUnits(units)| units);
         }
+        facts.called_off = self.parts.get().map(Box::new);
+        facts.returned_in_bulk = self.parts.get().map_or(0, |ReturnedInBulk(units)| units);
         facts.never_ships = !self.ships();
         facts.bundle = BundleFacts::of(self);
         facts

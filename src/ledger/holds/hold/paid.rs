@@ -490,7 +490,8 @@ impl Ledger {
     }
 }
 
-/// Refuses unless an operator has paused the item. On sale, others could have bought the units.
+/// Refuses unless an operator has paused or cancelled the item. On sale, others could have bought
+/// the units.
 pub(crate) fn check_paused(item: &StoredItem) -> Checked<()> {
     if item.record.invariant_broken {
         return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
@@ -498,6 +499,7 @@ pub(crate) fn check_paused(item: &StoredItem) -> Checked<()> {
     match item.record.mode {
         Mode::Paused => Ok(()),
         Mode::Open => invalid("item", "must be paused while a paid sale is recorded"),
+        Mode::Closed if item.is_cancelled() => Ok(()),
         Mode::Closed => refuse(Refusal::ItemClosed),
     }
 }

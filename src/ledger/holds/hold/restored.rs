@@ -80,6 +80,9 @@ impl<'a> RestoredShard<'a> {
             let decides_key = release.reason.as_deref() != Some(RECOVERY_NOTE);
             return decides_key && self.id_waits(&release.hold, &release.tenant, false);
         }
+        if let Command::CallOff(call) = command {
+            return self.id_waits(&call.hold, &call.item.tenant, true);
+        }
         if let Command::Extend(extend) = command {
             return self.id_waits(&extend.hold, &extend.tenant, false);
         }

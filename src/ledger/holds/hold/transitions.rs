@@ -55,7 +55,16 @@ impl<'a> HoldRef<'a> {
     pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
         let at = self.address();
         let is_cart = self.record.parts.has::<CartPart>();
-        Transition { at, is_cart, operation, effect, replayed: false, grant: None, parts: None }
+        Transition {
+            at,
+            is_cart,
+            operation,
+            effect,
+            replayed: false,
+            grant: None,
+            parts: None,
+            sold_at: None,
+        }
     }
 }
 
@@ -71,6 +80,8 @@ pub(crate) struct Transition {
     pub(crate) grant: Option<Demand>,
     /// Replaces the record's parts.
     pub(crate) parts: Option<OwnedParts>,
+    /// The time of the sale that the operation makes.
+    pub(crate) sold_at: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -270,6 +281,7 @@ impl Ledger {
             if effect.on(record) {
                 record.revision = revision;
             }
+            record.sold_at = record.sold_at.or(change.sold_at);
             record.remember(operation);
         });
         Some(())

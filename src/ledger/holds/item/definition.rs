@@ -100,9 +100,10 @@ impl Definition {
             limit_period_ms,
             limit_per_region,
             spares_sales,
+            cancelled,
         } = settings;
         let has_terms_of_limit = limit_period_ms.is_some() || limit_per_region.is_some();
-        if *closed_in_pause || *spares_sales || has_terms_of_limit {
+        if *closed_in_pause || *spares_sales || *cancelled || has_terms_of_limit {
             SchemaVersion(12)
         } else if local_regions.is_some() || *shares_shelf {
             SchemaVersion(10)
@@ -173,6 +174,9 @@ impl Ledger {
         }
         if definition.settings.shares_shelf {
             self.mark_shared_shelf(key);
+        }
+        if definition.settings.cancelled {
+            self.begin_calling_off(key);
         }
         self.schedule_forgetting_of(key);
     }

@@ -71,6 +71,10 @@ impl Ledger {
         if self.names.get(&item.record.name) == Some(&key) {
             self.names.remove(&item.record.name);
         }
+        // The tenant's name may go to another owner.
+        if !self.names.has_tenant(&item.record.name.tenant) {
+            self.context.totals.sales.forget_tenant(&item.record.name.tenant);
+        }
         // As after a load, a deleted item has no pool.
         for bucket in self.buckets.of_item_mut(key) {
             bucket.is_pooled = false;

@@ -126,6 +126,10 @@ impl ItemNames {
         used.map(|(tenant, _)| &**tenant)
     }
 
+    pub(crate) fn has_tenant(&self, tenant: &str) -> bool {
+        self.tenants.contains_key(tenant)
+    }
+
     /// As [`ItemNames::tenants`], and includes those that have only a book.
     pub(crate) fn all_tenants(&self) -> impl Iterator<Item = &str> {
         self.tenants.keys().map(|tenant| &**tenant)

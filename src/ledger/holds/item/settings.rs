@@ -57,6 +57,10 @@ pub struct ItemSettings {
     /// and a [`Define`] keeps it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub spares_sales: bool,
+    /// Whether the item's sale was called off (`shop/cancellation.rs`). Only the ledger sets it,
+    /// and a [`Define`] keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cancelled: bool,
 }
 
 impl ItemSettings {
@@ -120,6 +124,7 @@ impl Ledger {
             limit_period_ms,
             limit_per_region: _,
             spares_sales: _,
+            cancelled: _,
         } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;

@@ -5,7 +5,8 @@
 //! 3. Quantity, placement time, and lifetime (deadline minus placement).
 //! 4. The requested lifetime, unless it equals the lifetime.
 //! 5. The revision and the rules.
-//! 6. Unless the record is plain: units sold and confirmed, extensions, note and receipts.
+//! 6. Unless the record is plain: units sold and confirmed, extensions, time of sale, note and
+//!    receipts.
 //! 7. The optional parts (`parts.rs`).
 //!
 //! The flags keep the common record short, which saves memory. Each record has exactly one
@@ -36,6 +37,9 @@ pub(crate) const PLAIN: u8 = 0x20;
 pub(crate) const AS_REQUESTED: u8 = 0x40;
 /// A note precedes the receipts (schema version 4). Never set on a plain record.
 const NOTE: u8 = 0x80;
+
+/// In the number of receipts: the time from the placement to the sale follows (schema version 12).
+const DATED: u64 = 0x40;
 
 /// The kinds of a receipt.
 const EXTEND: u8 = 0;
@@ -121,7 +125,10 @@ impl<'a> HoldRecord<'a> {
             put_u64(out, self.sold);
             put_u64(out, self.confirmed);
             put_u64(out, u64::from(self.extends_used));
-            put_u64(out, operations.len() as u64);
+            put_u64(out, operations.len() as u64 | self.sold_at.map_or(0, |_| DATED));
+            if let Some(sold_at) = self.sold_at {
+                put_u64(out, sold_at.wrapping_sub(self.placed_at));
+            }
             if let Some(note) = self.note {
                 put_bytes(out, note.as_bytes());
             }
@@ -219,7 +226,12 @@ impl<'a> HoldRecord<'a> {
         self.sold = reader.u64()?;
         self.confirmed = reader.u64()?;
         self.extends_used = u16::try_from(reader.u64()?).ok()?;
-        let count = usize::try_from(reader.u64()?).ok().filter(|count| *count <= OPERATIONS_MAX)?;
+        let count = reader.u64()?;
+        if count & DATED != 0 {
+            let waited_ms = reader.u64().filter(|_| self.confirmed > 0)?;
+            self.sold_at = Some(self.placed_at.wrapping_add(waited_ms));
+        }
+        let count = usize::try_from(count & !DATED).ok().filter(|it| *it <= OPERATIONS_MAX)?;
         if has_note {
             let note = reader.bytes().filter(|note| note.len() <= REFERENCE_BYTES_MAX)?;
             self.note = Some(std::str::from_utf8(note).ok()?);
@@ -394,6 +406,7 @@ mod tests {
         record.sold = u64::MAX;
         record.confirmed = u64::MAX;
         record.extends_used = u16::MAX;
+        record.sold_at = Some(u64::MAX - 1);
         let quantity = u64::MAX;
         let confirm = HoldOperation::Confirm { quantity, reacquire: true, reference: u64::MAX };
         let mut bytes = Vec::new();

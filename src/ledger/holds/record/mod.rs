@@ -144,6 +144,8 @@ pub(crate) struct HoldRecord<'a> {
     /// Ledger time of the placement or void.
     pub(crate) placed_at: u64,
     pub(crate) expires_at: u64,
+    /// Ledger time of the sale, if it is known (`shop/sales.rs`).
+    pub(crate) sold_at: Option<u64>,
     /// The lifetime that the caller asked for, in ms; zero when none.
     pub(crate) ttl_requested: u64,
     /// Log index of the last change by a command.
@@ -176,6 +178,7 @@ impl<'a> HoldRecord<'a> {
             confirmed: 0,
             placed_at: 0,
             expires_at: 0,
+            sold_at: None,
             ttl_requested: 0,
             revision: 0,
             extends_used: 0,

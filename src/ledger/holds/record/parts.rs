@@ -45,6 +45,8 @@ pub(crate) enum PartTag {
     Referred = 26,
     RefusedChange = 27,
     Counted = 28,
+    CalledOff = 29,
+    ReturnedInBulk = 30,
 }
 
 impl PartTag {
@@ -55,7 +57,7 @@ impl PartTag {
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 28;
+const TAG_MAX: u8 = 30;
 const _: () = assert!((TAG_MAX as u32) < u32::BITS, "each tag needs a bit");
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.

@@ -94,6 +94,14 @@ impl Expansion {
         answer
     }
 
+    /// Returns the requested line that has brought the line `number`, among `all` lines. Returns
+    /// `None` for a part of the cart's own item.
+    pub(crate) fn requested_line_of(&self, number: u8, all: usize) -> Option<u8> {
+        let requested = all.saturating_sub(self.lines.len());
+        let Some(added) = usize::from(number).checked_sub(requested) else { return Some(number) };
+        self.lines.get(added)?.of
+    }
+
     /// Returns the lines that were added for the bundle `of`, given the sites of all lines.
     pub(super) fn parts_of(&self, of: Option<u8>, sites: &[LineSite]) -> Vec<PartSite> {
         let first = sites.len().saturating_sub(self.lines.len());

@@ -16,7 +16,7 @@ use crate::{BucketRef, HoldId, HoldView, ItemRef, Ledger, NameRef, RecordAddress
 
 impl HoldId {
     /// Returns the place of the hold's record, whether or not the id is genuine.
-    pub(crate) fn address(self) -> RecordAddress {
+    pub fn address(self) -> RecordAddress {
         let HoldId { home, item, bucket, slot, sequence, .. } = self;
         RecordAddress { bucket: BucketRef { home, item, bucket }, slot, sequence }
     }

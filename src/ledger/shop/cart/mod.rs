@@ -39,7 +39,7 @@ mod whole;
 pub(crate) use self::attached::AttachedLine;
 pub(crate) use self::broken::is_lost_line;
 pub use self::broken::{BrokenCart, CartHold};
-pub(crate) use self::bundle::{BundleFacts, BundleLine, BundleRole};
+pub(crate) use self::bundle::{BundleFacts, BundleLine, BundleRole, Expansion};
 pub use self::bundle::{BundlePart, PART_UNITS_MAX};
 pub(crate) use self::bundle::{check_expanded, check_size};
 pub use self::driver::{CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal};

@@ -244,6 +244,8 @@ impl HoldView {
             leaves_lines: false,
             exchanged: None,
             erased: None,
+            called_off: None,
+            returned_in_bulk: 0,
         } = self.facts.as_deref()?
         else {
             return None;

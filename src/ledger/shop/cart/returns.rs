@@ -119,11 +119,11 @@ impl HoldRecord<'_> {
         self.ships() && self.with_buyer() > 0
     }
 
-    /// Refuses a return that only the line's bundle or cart can make.
-    pub(crate) fn check_own_return(&self, options: ReturnOptions, is_orphan: bool) -> Checked<()> {
+    /// Refuses a return that only the line's cart can make, or its bundle, unless it `may_leave`.
+    pub(crate) fn check_own_return(&self, options: ReturnOptions, may_leave: bool) -> Checked<()> {
         let Some(LinePart { cart, .. }) = self.parts.get() else { return Ok(()) };
         if self.is_part() {
-            return if is_orphan { Ok(()) } else { refuse(Refusal::PartOfBundle { cart }) };
+            return if may_leave { Ok(()) } else { refuse(Refusal::PartOfBundle { cart }) };
         }
         if options.lines { refuse(Refusal::PartOfCart { cart }) } else { Ok(()) }
     }

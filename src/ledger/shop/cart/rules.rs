@@ -23,7 +23,8 @@ struct CartLife {
 }
 
 impl HoldRecord<'_> {
-    pub(crate) fn sell_all(&mut self) {
+    pub(crate) fn sell_all(&mut self, sold_at: Option<u64>) {
+        self.sold_at = sold_at;
         self.status = RecordStatus::Sold;
         self.sold = self.quantity;
         self.confirmed = self.quantity;
@@ -243,7 +244,8 @@ impl Ledger {
     }
 
     pub(crate) fn sell_at(&mut self, at: RecordAddress) -> Answer {
-        self.change_at(at, None, |record| record.sell_all())
+        let sold_at = self.time_of_new_sale();
+        self.change_at(at, None, |record| record.sell_all(sold_at))
     }
 
     pub(crate) fn release_at(&mut self, at: RecordAddress) -> Answer {

@@ -9,7 +9,7 @@ use super::{CartPart, CartProgress, LineKeys, LineSite};
 use crate::holds::hold::transitions::Transition;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::{Answer, Ledger, RecordAddress, Rule};
+use crate::{Answer, Ledger, LineEnd, RecordAddress, Rule};
 
 /// The most lines that one entry settles, at a few microseconds each. Part of the log format.
 pub(super) const SETTLED_LINES_MAX: usize = 4_096;
@@ -22,7 +22,7 @@ struct OpenLines {
     buyer: String,
     keys: LineKeys,
     sites: Vec<LineSite>,
-    is_sold: bool,
+    end: LineEnd,
     /// The cart's parts after step 6, if all lines are on this shard.
     finished: Option<OwnedParts>,
     ended: LineAddresses,
@@ -55,7 +55,7 @@ impl Ledger {
         let parts = Some(lines.finished.take()?);
         self.spend_on_lines(lines.sites.len())?;
         self.apply_transition(Transition { parts, ..*confirm }, note);
-        lines.is_sold = true;
+        lines.end = LineEnd::Sold(confirm.sold_at);
         self.end_lines(&mut lines);
         self.schedule_forgetting(at.bucket);
         let mut answer = self.answer_at(at, false);
@@ -158,7 +158,7 @@ impl Ledger {
         Some(OpenLines {
             buyer: record.buyer.unwrap_or_default().to_owned(),
             keys: LineKeys::of(&self.id_of(bucket, at.slot, at.sequence, record.placed_at)),
-            is_sold: record.confirmed > 0,
+            end: if record.confirmed > 0 { LineEnd::Sold(record.sold_at) } else { LineEnd::Unsold },
             finished: if self.has_all_lines(&cart) { ended.written(record.parts) } else { None },
             sites: cart.terms.sites,
             ended: LineAddresses::new(),
@@ -166,13 +166,13 @@ impl Ledger {
     }
 
     fn end_lines(&mut self, lines: &mut OpenLines) {
-        let OpenLines { buyer, keys, sites, is_sold, ended, .. } = lines;
+        let OpenLines { buyer, keys, sites, end, ended, .. } = lines;
         let own = self.context.shard;
         for (number, site) in sites.iter().enumerate().filter(|(_, site)| site.shard == own) {
             let key = keys.nth(number);
             let Some(location) = self.locate_line_key(*site, buyer, key) else { continue };
             if !self.has_ended_at(location) {
-                ended.extend(self.end_line((buyer, key), location, *is_sold));
+                ended.extend(self.end_line((buyer, key), location, *end));
             }
         }
     }

@@ -78,7 +78,7 @@ impl Ledger {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
-        if let Some(answer) = self.begin_payment(&plan) {
+        if let Some(answer) = self.apply_repeat(&plan) {
             return answer;
         }
         if cart.options.paid {

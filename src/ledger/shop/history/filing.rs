@@ -105,7 +105,8 @@ impl Ledger {
         let bytes = self.keeps_row(&row, self.settled_time()).then(|| self.encode_row(&row));
         draft.take(row.len(), bytes.as_deref())?;
         let filed = row.iter().filter(|_| bytes.is_some());
-        draft.newest_hold = filed.fold(draft.newest_hold, |at, it| at.max(it.record.placed_at));
+        let times = filed.map(|it| it.record.sold_at.unwrap_or(it.record.placed_at));
+        draft.newest_hold = times.fold(draft.newest_hold, u64::max);
         for at in Vec::from_iter(row.iter().map(HoldRef::address)) {
             if self.counts_old_sales(at.bucket.item_ref())
                 && let Some(bucket) = self.buckets.get_mut(&at.bucket)

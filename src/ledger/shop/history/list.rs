@@ -17,7 +17,7 @@ const VOLUMES_PER_PAGE: u32 = 32;
 struct VolumeListHeader {
     /// The number of the next volume; never reused.
     end: u32,
-    /// The latest placement of any hold that was ever filed.
+    /// The latest placement or sale of any hold that was ever filed.
     newest_hold: u64,
     /// The exclusive or of the listed hashes.
     hashes: u128,
@@ -240,7 +240,7 @@ impl<'a> HistoryView<'a> {
         (self.end(), self.list().header.get().hashes)
     }
 
-    /// Returns whether a hold that was placed at `since` or later may be filed.
+    /// Returns whether a hold that was placed or sold at `since` or later may be filed.
     #[inline]
     pub fn reaches(self, since: UnixMs) -> bool {
         !self.is_empty() && since.0 <= self.list().header.get().newest_hold

@@ -10,6 +10,8 @@
 //! | its item and reason, if it is an adjustment | the same |
 //! | its item and key, if it is an adjustment or a stored refusal | |
 //!
+//! `sales.rs` has the keys of sales by their item and time.
+//!
 //! Each key ends with the record's place, newest volume first. A key only names a candidate: the
 //! reader compares the row. A change of existing keys needs a new [`IndexTerms::VERSION`].
 
@@ -25,6 +27,7 @@ use crate::holds::key::hashes::SlotHasher;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::order::OrderPosition;
 use crate::shop::order::references::references;
+use crate::shop::sales::SaleFigures;
 use crate::{
     BucketRef, HoldId, ItemRef, NameRef, RecordAddress, RegionOrdinal, SearchPoint, Settings,
     unquoted,
@@ -32,14 +35,37 @@ use crate::{
 
 /// The first byte of a key. Zero is left to the index for its own entries.
 #[derive(Debug, Clone, Copy)]
-enum TermKind {
+pub(super) enum TermKind {
     Address = 1,
     Key = 2,
     Reference = 3,
     Buyer = 4,
     Adjustment = 5,
-    /// An older build indexes a volume without these keys.
     Reason = 6,
+    Sale = 7,
+}
+
+/// The kinds of keys that a build writes. An index stores the level of each volume, and a later
+/// build adds the keys that are missing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeyLevel {
+    #[default]
+    Basic = 0,
+    Reasons = 1,
+    Sales = 2,
+}
+
+impl KeyLevel {
+    pub const NEWEST: KeyLevel = KeyLevel::Sales;
+
+    /// Returns the first level that has a key.
+    pub fn of(key: &[u8]) -> KeyLevel {
+        match key.first() {
+            Some(kind) if *kind == TermKind::Reason as u8 => KeyLevel::Reasons,
+            Some(kind) if *kind == TermKind::Sale as u8 => KeyLevel::Sales,
+            Some(_) | None => KeyLevel::Basic,
+        }
+    }
 }
 
 /// A record that a call names, and that is not in memory.
@@ -84,7 +110,11 @@ impl IndexRange {
     }
 
     pub fn is_of_reasons(&self) -> bool {
-        IndexTerms::is_reason(&self.from)
+        self.level() == KeyLevel::Reasons
+    }
+
+    pub fn level(&self) -> KeyLevel {
+        KeyLevel::of(&self.from)
     }
 
     /// Leaves out this key, or all that begin like this, and all smaller ones.
@@ -157,11 +187,6 @@ impl IndexTerms {
         IndexTerms { seed: hasher.buyer("") }
     }
 
-    /// Returns whether a key finds an adjustment by its reason.
-    pub fn is_reason(key: &[u8]) -> bool {
-        key.first() == Some(&(TermKind::Reason as u8))
-    }
-
     /// Returns the keys of a volume, in no order.
     pub fn keys_of(self, volume: &Volume) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
@@ -214,6 +239,9 @@ impl IndexTerms {
             return;
         }
         visit(self.address(at));
+        if let Some(sale) = SaleFigures::of(at, &record) {
+            visit(sale.term(at.bucket.item_ref()));
+        }
         if let Some(buyer) = record.buyer {
             visit(self.buyer((tenant, buyer), Some(&filed.search_point())));
         }

@@ -90,6 +90,8 @@ impl<'a> HistoryView<'a> {
             return self.use_by_placement(place);
         } else if let Command::Ship(ship) = command {
             self.seek_id(&ship.hold, &ship.tenant, &mut uses)
+        } else if let Command::ReturnCancelled(returned) = command {
+            self.seek_id(&returned.hold, &returned.tenant, &mut uses)
         } else if let Command::ReadLine(ReadLine(line))
         | Command::EndLine(EndLine { line, .. })
         | Command::ReturnLine(ReturnLine { line, .. }) = command
@@ -136,7 +138,7 @@ impl<'a> HistoryView<'a> {
     }
 
     /// Returns false for an item that is newer than every filed hold, such as that of a rush.
-    fn may_have_holds_of(self, item: &ItemRecord) -> bool {
+    pub(super) fn may_have_holds_of(self, item: &ItemRecord) -> bool {
         // A copy has its time from another shard.
         let margin_ms = if item.home.is_some() { 0 } else { HOUR_MS };
         self.reaches(UnixMs(item.created_at.0.saturating_sub(margin_ms)))

@@ -38,6 +38,8 @@ pub(crate) enum OrderRepeat {
     BeginsPayment(RecordAddress),
     /// The new order takes the place of this one.
     Renews(RecordAddress),
+    /// The order, or any other hold, is released because an item is cancelled.
+    IsCalledOff(RecordAddress),
 }
 
 impl Refusal {
@@ -88,6 +90,12 @@ impl Ledger {
     ) -> Checked<PlacePlan> {
         let head = order.head;
         let record = &head.record;
+        if same_request.is_ok()
+            && !place.options.paid
+            && let Some(plan) = self.plan_calling_off(head)
+        {
+            return Ok(plan);
+        }
         if record.status_at(self.now().0) == RecordStatus::Held {
             same_request?;
             return self.plan_repeat_of_held(place, head);
@@ -222,12 +230,17 @@ impl Ledger {
         }
     }
 
-    /// Applies a plan that only begins a payment. Returns `None` for any other.
+    /// Applies a plan that places nothing. Returns `None` for any other.
     #[inline]
-    pub(crate) fn begin_payment(&mut self, plan: &PlacePlan) -> Option<Answer> {
-        let Some(OrderRepeat::BeginsPayment(at)) = plan.repeat else { return None };
-        self.change_deadline(at, &plan.parts, |_| {});
-        Some(Answer::Hold { hold: self.view_at(at)?, replayed: true })
+    pub(crate) fn apply_repeat(&mut self, plan: &PlacePlan) -> Option<Answer> {
+        match plan.repeat? {
+            OrderRepeat::BeginsPayment(at) => {
+                self.change_deadline(at, &plan.parts, |_| {});
+                Some(Answer::Hold { hold: self.view_at(at)?, replayed: true })
+            }
+            OrderRepeat::IsCalledOff(at) => Some(self.refuse_as_called_off(at)),
+            OrderRepeat::Renews(_) => None,
+        }
     }
 
     /// Forgets the expired order `old`, whose key now has the order `new`.

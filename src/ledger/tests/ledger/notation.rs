@@ -277,6 +277,7 @@ fn duty(duty: &Duty) -> String {
         Duty::Configure { shard: _, configure } => copy_image(configure),
         Duty::Drain(bucket) => format!("drain bucket={}", bucket.bucket.0),
         Duty::ReportWriteOffs { note, .. } => format!("report written_off={}", note.units),
+        Duty::CallOff { held, .. } => format!("call-off held={held}"),
         Duty::TellOrders { .. } => "tell-orders".to_string(),
         Duty::Erase { .. } => "erase".to_string(),
         Duty::Lower { begun, earmarked, needed, .. } => {

@@ -4,7 +4,9 @@ use std::num::NonZero;
 
 use holdfast_client::api::Timestamp;
 use holdfast_ledger::Homes;
+use holdfast_ledger::TenantFigures;
 use holdfast_ledger::UnixMs;
+use holdfast_ledger::cluster::access::TenantStage;
 use holdfast_ledger::cluster::access::{
     AccessMark, ActionRecord, TenantLimits, TokenRecord, TokenState,
 };
@@ -134,11 +136,21 @@ impl From<TenantLimits> for LimitsBody {
     }
 }
 
-/// A tenant and its limits.
+/// A tenant, with its stock and its limits.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Tenant)]
 pub(crate) struct TenantBody {
     pub tenant: String,
+    /// `open`, `deleting` until all its items are erased, or `deleted`.
+    state: &'static str,
+    /// The number of its items.
+    items: u64,
+    /// The units in its open holds and orders.
+    held: u64,
+    /// The units that it has sold, and that have not come back.
+    sold: u64,
+    /// The sold units that have yet to ship.
+    to_ship: u64,
     pub limits: LimitsBody,
     /// In a shop, the holds that one shard remembers: `limits.holds` times the shards.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -147,17 +159,34 @@ pub(crate) struct TenantBody {
 }
 
 impl TenantBody {
-    pub(super) fn of(tenant: String, limits: TenantLimits, homes: Homes) -> TenantBody {
+    pub(super) fn of(
+        tenant: String,
+        stage: TenantStage,
+        figures: TenantFigures,
+        limits: TenantLimits,
+        homes: Homes,
+    ) -> TenantBody {
+        let TenantFigures { items, held, sold, to_ship } = figures;
+        let state = match stage {
+            TenantStage::Open => "open",
+            TenantStage::Deleted if items == 0 => "deleted",
+            TenantStage::Blocked | TenantStage::Deleted => "deleting",
+        };
         let holds = limits.holds.filter(|_| !homes.rule.is_implied());
         TenantBody {
             tenant,
+            state,
+            items,
+            held,
+            sold,
+            to_ship,
             limits: limits.into(),
             holds_max: holds.map(|it| homes.effective(it.get())),
         }
     }
 }
 
-/// The tenants that have limits or a token.
+/// The tenants that have items, orders, limits, a token or a webhook, and the deleted ones.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct TenantList {
     pub tenants: Vec<TenantBody>,

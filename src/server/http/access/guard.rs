@@ -10,11 +10,11 @@ use holdfast_ledger::cluster::access::Scopes;
 
 use super::policy::Permission;
 use super::positions::Positions;
-use super::problems::{FORBIDDEN, MISSING, OTHER_TENANT, SCOPE, UNAUTHENTICATED};
+use super::problems::{FORBIDDEN, MISSING, OTHER_TENANT, SCOPE, UNAUTHENTICATED, barred};
 use super::{audit, browser};
 use crate::access::{Denial, InFlightPermit, Principal, Priority, Tenant, secret};
 use crate::http::problem::{COMMIT, HttpError};
-use crate::http::request::HttpCall;
+use crate::http::request::{EVERY_TENANT, HttpCall};
 use crate::http::route::Route;
 use crate::http::server::visitor::Visitor;
 use crate::http::state::HttpState;
@@ -81,6 +81,9 @@ impl HttpState {
             let detail = format!("The token belongs to the tenant `{own}` and acts for no other.");
             return Err(HttpError::new(FORBIDDEN, detail).with_reason(OTHER_TENANT));
         }
+        if matches!(needs, Permission::Tenant(_)) && route != Route::ReadSelf {
+            self.check_tenant(route, call)?;
+        }
         if generation > 0
             && matches!(needs, Permission::Tenant(_))
             && !matches!(principal, Principal::Operator)
@@ -88,6 +91,24 @@ impl HttpState {
             call.clearance.tenant = self.access.tenant(call.tenant()?);
         }
         call.clearance.is_granted = true;
+        Ok(())
+    }
+
+    /// Refuses a name that is barred, and `*` where it means nothing.
+    fn check_tenant(&self, route: Route, call: &HttpCall) -> Result<(), HttpError> {
+        // A tenant that has this name from an earlier release keeps its items.
+        if call.is_for_all_tenants()
+            && !route.serves_all_tenants()
+            && !self.gateway.has_data_of(EVERY_TENANT)
+        {
+            return Err(HttpError::malformed(
+                "`Holdfast-Tenant: *` stands for all tenants only in calls on events and webhooks. \
+                 Name one tenant.",
+            ));
+        }
+        if call.clearance.generation > 0 && self.access.is_barred(call.tenant()?)? {
+            return Err(barred(call.tenant()?));
+        }
         Ok(())
     }
 
@@ -177,6 +198,16 @@ impl HttpState {
 
     /// Records an administrative call, and removes the header that the caller may not see.
     pub(crate) fn conclude(&self, route: Route, call: &HttpCall, response: &mut Response) {
+        // A deletion counts only the sales that were answered before its tenant was barred, and a
+        // later answer may show an order as missing.
+        if call.clearance.generation != self.access.generation()
+            && call.clearance.is_granted
+            && matches!(route.permission(), Permission::Tenant(_))
+            && let Ok(tenant) = call.tenant()
+            && self.access.is_barred(tenant) == Ok(true)
+        {
+            *response = barred(tenant).into_response(&call.parts.uri);
+        }
         if route.is_administrative() || response.extensions().get::<audit::AuditDetail>().is_some()
         {
             audit::record(&self.access, route, call, response);

@@ -1,5 +1,5 @@
 //! Access control at the API: `guard` checks every request against the `policy`; `tokens`,
-//! `tenants`, `mode` and `audit` serve the routes that manage it.
+//! `tenants`, `removal`, `mode` and `audit` serve the routes that manage it.
 
 pub(super) mod audit;
 pub(super) mod bodies;
@@ -10,6 +10,7 @@ pub(super) mod policy;
 pub(super) mod positions;
 pub(super) mod problems;
 mod propagation;
+pub(super) mod removal;
 pub(super) mod tenants;
 pub(super) mod tokens;
 

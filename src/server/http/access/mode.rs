@@ -1,7 +1,7 @@
 //! `/admin/v1/access`: the cluster's access mode, and each node's state.
 
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::SetAccess;
+use holdfast_ledger::{Command, SetAccess};
 use utoipa::openapi::Required;
 
 use super::bodies::{AccessStatus, AnonymousBody, ModeBody, ModeName, NodeAccess};
@@ -74,7 +74,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         refuse_exposure(state, call).await?;
     }
     let detail = serde_json::to_string(&ModeBody { mode }).unwrap_or_default();
-    state.set_access(call, SetAccess::Mode { required }, detail).await
+    state.set_access(call, Command::SetAccess(SetAccess::Mode { required }), detail).await
 }
 
 /// Refuses to open a cluster in which a node listens beyond the loopback without `--insecure`. A

@@ -56,6 +56,12 @@ impl Route {
         matches!(self, CheckSales | RecordOrder | RecordRefund | RecordSale)
     }
 
+    /// Returns whether `Holdfast-Tenant: *` stands for all tenants.
+    pub(super) fn serves_all_tenants(self) -> bool {
+        use Route::{ListEvents, ListWebhooks, PutWebhook, ReadWebhook, RemoveWebhook};
+        matches!(self, ListEvents | ListWebhooks | PutWebhook | ReadWebhook | RemoveWebhook)
+    }
+
     pub(super) fn priority(self) -> Priority {
         use Route::{ConfirmHold, ExtendHold, PauseItem, ReleaseHold, VoidKey};
         if matches!(self, ConfirmHold | ExtendHold | ReleaseHold | VoidKey | PauseItem) {

@@ -24,9 +24,10 @@ pub(crate) const FORBIDDEN: ProblemType = ProblemType {
     status: 403,
     title: "The caller may not do this.",
     explanation: "`reason` is scope (the token lacks the scope), tenant (`Holdfast-Tenant` names \
-                  another tenant than the token), positions (events show log positions, which are \
-                  hidden from the tenant) or cross-site (a web page of another site sent a change \
-                  without a token). `GET /v1/self` shows a token's rights. Nothing was done.",
+                  another tenant than the token), tenant-deleted (an operator has deleted the \
+                  tenant), positions (events show log positions, which are hidden from the tenant) \
+                  or cross-site (a web page of another site sent a change without a token). `GET \
+                  /v1/self` shows a token's rights. This is no verdict on an order.",
     ..UNAUTHENTICATED
 };
 
@@ -57,6 +58,15 @@ pub(super) const MISSING: &str = "missing";
 /// The `reason`s of a 403 for a valid token with too few rights.
 pub(super) const SCOPE: &str = "scope";
 pub(super) const OTHER_TENANT: &str = "tenant";
+
+/// Returns the answer to every call for a tenant that is deleted, or is being deleted.
+pub(super) fn barred(tenant: &str) -> HttpError {
+    let detail = format!(
+        "The tenant `{tenant}` is deleted, or its deletion has begun. This is no verdict on an \
+         order, so refund nothing. An operator frees the name with `holdfast tenant free`."
+    );
+    HttpError::new(FORBIDDEN, detail).with_reason("tenant-deleted")
+}
 
 impl From<Denial> for HttpError {
     fn from(denial: Denial) -> HttpError {

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::cluster::access::{TENANTS_MAX, TOKENS_MAX};
-use holdfast_ledger::{AccessReply, Answer, Command, SetAccess};
+use holdfast_ledger::{AccessReply, Answer, Command};
 
 use super::audit::AuditDetail;
 use super::bodies::AccessChange;
@@ -17,9 +17,9 @@ impl HttpState {
     pub(super) async fn propagate(
         &self,
         call: &HttpCall,
-        change: SetAccess,
+        change: Command,
     ) -> Result<(AccessChange, bool), HttpError> {
-        let (answer, _) = self.change(&call.without_redirect(), Command::SetAccess(change)).await?;
+        let (answer, _) = self.change(&call.without_redirect(), change).await?;
         let Answer::Access(reply) = answer else { return Err(HttpError::unexpected(&answer)) };
         let revision = revision_of(reply)?;
         let survey = self.gateway.await_enforcement(revision, call.deadline()?).await;
@@ -32,7 +32,7 @@ impl HttpState {
     pub(super) async fn set_access(
         &self,
         call: &HttpCall,
-        change: SetAccess,
+        change: Command,
         detail: String,
     ) -> HandlerResult {
         let (done, is_confirmed) = self.propagate(call, change).await?;

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use holdfast_ledger::cluster::access::{Scopes, TokenRecord, TokenState};
-use holdfast_ledger::{SetAccess, UnixMs};
+use holdfast_ledger::{Command, SetAccess, UnixMs};
 use utoipa::openapi::Required;
 
 use super::audit::AuditDetail;
@@ -11,7 +11,7 @@ use super::{access_change_doc, access_read_doc};
 use crate::access::secret;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, Origin};
-use crate::http::request::HttpCall;
+use crate::http::request::{EVERY_TENANT, HttpCall};
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
 
@@ -25,6 +25,12 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let request = read_request(call)?;
     if request.all_tenants == request.tenant.is_some() {
         return Err(HttpError::invalid("tenant", "must be given, or else `all_tenants`, not both"));
+    }
+    if request.tenant.as_deref() == Some(EVERY_TENANT) {
+        return Err(HttpError::invalid(
+            "tenant",
+            "must be one tenant: for all, send `all_tenants`",
+        ));
     }
     let add = |all: Scopes, name: &String| Some(all.with(Scopes::named(name)?));
     let scopes = request.scopes.iter().try_fold(Scopes::READ, add).ok_or_else(|| {
@@ -47,7 +53,8 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     };
     let about = TokenBody::new(&record, now);
     // The secret cannot be shown again, so it is returned even if few nodes have the token yet.
-    let (change, _) = state.propagate(call, SetAccess::CreateToken(record)).await?;
+    let (change, _) =
+        state.propagate(call, Command::SetAccess(SetAccess::CreateToken(record))).await?;
     let created = CreatedToken { token, about, pending_nodes: change.pending_nodes };
     let mut response = response::json(StatusCode::CREATED, &created, &Origin::default());
     response::set_caching(&mut response, "no-store");
@@ -94,7 +101,8 @@ pub(crate) async fn set_state(
 ) -> HandlerResult {
     call.query(&[])?;
     let id = call.id_in_path(3, "token")?;
-    state.set_access(call, SetAccess::TokenState { id, state: wanted }, String::new()).await
+    let set = SetAccess::TokenState { id, state: wanted };
+    state.set_access(call, Command::SetAccess(set), String::new()).await
 }
 
 pub(crate) fn revoke_doc() -> RouteDoc {

@@ -67,7 +67,7 @@ pub(crate) struct ClusterLimits {
 /// Items that may need a `sold_retention_ms` of their own.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AffectedItems {
-    /// Up to 20 of them, each as `tenant/item`. A tenant's name has no `/`.
+    /// Up to 20 of them, each as `TENANT/ITEM`. A tenant's name has no `/`.
     items: Vec<String>,
     /// Whether there are further ones.
     has_more: bool,

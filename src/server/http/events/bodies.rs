@@ -38,6 +38,9 @@ struct EventBody {
     /// shipped or changed; `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
     #[serde(rename = "type")]
     kind: &'static str,
+    /// The tenant. A node of release 0.1.1 omits it.
+    #[schema(required = false)]
+    tenant: String,
     /// The item, or the id of an order.
     subject: String,
     /// The ledger time of the change.
@@ -203,7 +206,7 @@ struct ItemEvent {
 
 /// Appends an event as one line of JSON.
 pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mut Vec<u8>) {
-    let LedgerEvent { kind, index: revision, step, time, item, data } = event;
+    let LedgerEvent { kind, index: revision, step, time, tenant, item, data } = event;
     let mut subject = item.to_owned();
     let data = match data {
         EventData::Hold { view, returned, effect } => {
@@ -247,6 +250,7 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
         id: format!("{}-{revision}-{step}", source.shard),
         source: source_of(source.cluster),
         kind: kind.name(),
+        tenant: tenant.to_owned(),
         subject,
         time: response::time(time),
         data,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::http::{HeaderName, StatusCode};
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::NameRef;
-use holdfast_ledger::events::{EventFilter, EventKinds};
+use holdfast_ledger::events::{ALL_TENANTS, ALL_TENANTS_SINCE, EventFilter, EventKinds};
 use utoipa::openapi::path::ParameterIn;
 
 use self::bodies::EventList;
@@ -78,7 +78,7 @@ impl From<FeedError> for HttpError {
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = parameters_of(state, call)?;
     let start = start_of(call, &parameters)?;
-    let query = query_of(call, &parameters)?;
+    let query = query_of(tenant_of(state, call).await?, &parameters)?;
     // Only validated: `wait_ms` decides how long this call takes.
     call.deadline()?;
     refuse_hidden_positions(call)?;
@@ -162,10 +162,21 @@ fn start_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedStart, HttpE
     cursor.map(FeedStart::After).ok_or_else(wrong)
 }
 
-fn query_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedQuery, HttpError> {
+/// Returns the tenant whose events or webhooks a call concerns, which may be [`ALL_TENANTS`].
+pub(super) async fn tenant_of(state: &HttpState, call: &HttpCall) -> Result<String, HttpError> {
+    if !call.is_for_all_tenants() {
+        return Ok(call.tenant()?.to_owned());
+    }
+    // An older member would find no events.
+    if state.node.schema() < ALL_TENANTS_SINCE {
+        state.require_schema(ALL_TENANTS_SINCE, call.deadline()?).await?;
+    }
+    Ok(ALL_TENANTS.to_owned())
+}
+
+fn query_of(tenant: String, parameters: &Parameters) -> Result<FeedQuery, HttpError> {
     let kinds = parameters.text("type").map_or(Some(EventKinds::ALL), EventKinds::parse);
     let kinds = kinds.ok_or_else(|| parameters.wrong("type", EventKinds::RULE))?;
-    let tenant = call.tenant()?.to_owned();
     let item = parameters.id("item")?;
     Ok(FeedQuery {
         filter: EventFilter { tenant, item, kinds },

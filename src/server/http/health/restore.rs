@@ -37,7 +37,7 @@ pub(crate) fn survey(state: &HttpState, cluster_id: &str) -> Option<RestoreHealt
     let (at, mut hooks) = state.gateway.restore_with_webhooks()?;
     hooks.retain(|hook| !cluster_id.starts_with(&format!("{:08x}", hook.progress.cursor.cluster)));
     let hooks = hooks.into_iter().map(|hook| StrandedWebhook {
-        tenant: hook.spec.tenant,
+        tenant: hook.spec.shown_tenant().to_owned(),
         name: hook.spec.name,
         undelivered_since: hook.progress.pending_since.map(response::time),
     });

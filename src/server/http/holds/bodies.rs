@@ -1,6 +1,7 @@
 //! The responses that show holds.
 
 use holdfast_client::api::{ReceiptState, Timestamp};
+use holdfast_ledger::shop::sales::SaleFigures;
 use holdfast_ledger::{HoldFacts, HoldState, HoldView};
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
@@ -205,6 +206,34 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<&'static str>,
+    /// For a released hold: the cancellation that has ended it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    cancelled: Option<CancellationBody>,
+    /// The units that the bulk return of the hold's cancelled item has taken back, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    returned_in_bulk: Option<u64>,
+    /// In a list of orders by item or by time: the time of the sale.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sold_at: Option<Timestamp>,
+    /// True if that time is unknown, so that `sold_at` is the time of the placement.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    undated: bool,
+}
+
+/// The cause of the release of a hold or an order with a cancelled item.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[schema(as = Cancellation)]
+pub(crate) struct CancellationBody {
+    /// The cancelled item.
+    item: String,
+    /// The index of the requested line that has the item, or a bundle with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    line: Option<u8>,
 }
 
 /// The unshipped units of a line whose item was deleted.
@@ -267,6 +296,12 @@ impl HoldBody {
             HoldBody::new(hold, call.positions())
         };
         holds.into_iter().map(show).collect()
+    }
+
+    /// Sets the time at which the sale counts.
+    pub(crate) fn mark_sale(&mut self, sale: &SaleFigures) {
+        self.sold_at = Some(time(sale.position.time));
+        self.undated = !sale.is_dated;
     }
 
     /// Sets the units that cannot be sent yet.
@@ -336,6 +371,7 @@ impl HoldBody {
         let order = !view.has_own_units();
         let of_confirm = view.note.filter(|_| view.state != HoldState::Released);
         let reference = view.reference.or(of_confirm);
+        let cause = facts.and_then(|it| it.called_off.as_deref());
         HoldBody {
             id: view.id.to_string(),
             item: if order { String::new() } else { view.name.item },
@@ -384,6 +420,10 @@ impl HoldBody {
             missing_lines: None,
             undeliverable: Vec::new(),
             warning: None,
+            cancelled: cause.map(|it| CancellationBody { item: it.item.clone(), line: it.line }),
+            returned_in_bulk: facts.map(|it| it.returned_in_bulk).filter(|units| *units > 0),
+            sold_at: None,
+            undated: false,
         }
     }
 }

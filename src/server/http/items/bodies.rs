@@ -175,6 +175,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     limit_per_region: Option<bool>,
+    /// True if the item is closed because its sale was called off; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    cancelled: bool,
 }
 
 impl From<ItemView> for ItemBody {
@@ -204,6 +208,7 @@ impl From<ItemView> for ItemBody {
             limit_period_ms,
             limit_per_region,
             spares_sales: _,
+            cancelled,
         } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
@@ -218,6 +223,7 @@ impl From<ItemView> for ItemBody {
         let closes_at = definition.closes_at.map(time);
         let sale = opens_at.or(closes_at).map(|_| SaleWindow { opens_at, closes_at });
         ItemBody {
+            cancelled,
             item: view.name.item,
             number: view.number.0,
             state,

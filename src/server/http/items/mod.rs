@@ -5,6 +5,7 @@ pub(super) mod adjustments;
 pub(super) mod audit;
 pub(super) mod bodies;
 pub(super) mod bundles;
+pub(super) mod cancellation;
 pub(super) mod conditions;
 pub(super) mod deletion;
 pub(super) mod draw;

@@ -25,6 +25,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         limit_period_ms: fields.integer("limit_period_ms", 0, SOLD_RETENTION_MS_MAX).or(no_period),
         limit_per_region: fields.boolean("limit_per_region"),
         spares_sales: false,
+        cancelled: false,
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod book;
 pub(super) mod change;
 pub(super) mod reopening;
 pub(super) mod search;
+mod sold;
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! Lists the newest orders, those with a reference, or those to ship. The pages come from this
-//! node's replica, once that is as fresh as requested.
+//! Lists the newest orders, those with a reference, those to ship, or the paid ones by item and
+//! time. The pages come from this node's replica, once that is as fresh as requested.
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
@@ -8,16 +8,18 @@ use holdfast_ledger::{HoldState, HoldView, OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::sold::PaidOrderPage;
 use crate::http::door::scans::wait_to_scan;
 use crate::http::holds::NOTE_BYTES_MAX;
 use crate::http::holds::bodies::HoldBody;
 use crate::http::holds::list::lists_sales;
-use crate::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
+use crate::http::openapi::parameter::{consistency, cursor, id, integer, one_of, query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
 use crate::http::request::fields::is_text;
 use crate::http::request::{HttpCall, Parameters};
 use crate::http::response::{self, HandlerResult};
+use crate::http::sales;
 use crate::http::state::HttpState;
 use crate::shard::Consistency;
 
@@ -25,7 +27,19 @@ use crate::shard::Consistency;
 pub(crate) const PAGE_ORDERS_MAX: u32 = 100;
 /// The most pages of one call that turn out to have only shipped orders.
 const EMPTY_PAGES_MAX: usize = 8;
-const PARAMETERS: [&str; 6] = ["state", "reference", "unshipped", "limit", "cursor", "consistency"];
+const PARAMETERS: [&str; 9] = [
+    "state",
+    "reference",
+    "unshipped",
+    "limit",
+    "cursor",
+    "consistency",
+    "item",
+    "sold_from",
+    "sold_until",
+];
+/// The parameters that ask for the paid orders by their time of sale.
+const OF_SALES: [&str; 3] = ["item", "sold_from", "sold_until"];
 /// The states of an order. Only a single hold can wait.
 const STATES: [HoldState; 5] = [
     HoldState::Held,
@@ -47,7 +61,7 @@ pub(crate) struct OrderPage {
     #[schema(nullable = false)]
     next_cursor: Option<String>,
     #[doc = "Present if the list leaves out paid orders that are past their retention. Filed ones \
-             are found by their `reference`, their id or their buyer."]
+             are found by `item`, by `sold_from`, or by their `reference`, id or buyer."]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     omits_old_sales: bool,
@@ -100,6 +114,15 @@ impl<'a> OrderFilter<'a> {
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&PARAMETERS)?;
     let mut filter = OrderFilter::read(&parameters)?;
+    if OF_SALES.iter().any(|name| parameters.text(name).is_some()) {
+        if !matches!(filter, OrderFilter::Newest(None)) {
+            return Err(HttpError::malformed(
+                "`item`, `sold_from` and `sold_until` list all paid orders, so they take no \
+                 `state`, `reference` or `unshipped`.",
+            ));
+        }
+        return Box::pin(list_sold(state, call, &parameters)).await;
+    }
     if matches!(filter, OrderFilter::Unshipped) {
         let instead = "Here, `/v1/holds?unshipped=true` lists the lines, each with its `cart`.";
         state.require_one_home("The list of orders to ship", instead)?;
@@ -152,6 +175,20 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         omits_old_sales: filter.omits_old_sales() && state.gateway.has_old_orders(tenant),
     };
     Ok(response::json(StatusCode::OK, &page, &origin))
+}
+
+async fn list_sold(state: &HttpState, call: &HttpCall, parameters: &Parameters) -> HandlerResult {
+    let limit = parameters.limit_to(PAGE_ORDERS_MAX, PAGE_ORDERS_MAX)? as usize;
+    let consistency = parameters.consistency(Consistency::Leader)?;
+    let range = sales::range_of(parameters)?;
+    let item = parameters.id("item")?;
+    let found = PaidOrderPage::read(state, call, item, range, limit, consistency).await?;
+    let lines = state.gateway.lines_of_all(&found.orders, consistency, call.deadline()?).await;
+    let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
+    let mut orders = bodies_of(state, call, found.orders.into_iter().zip(lines).collect());
+    orders.iter_mut().zip(&found.sales).for_each(|(order, sale)| order.mark_sale(sale));
+    let next_cursor = found.next.map(sales::cursor_of);
+    response::ok(&OrderPage { orders, next_cursor, omits_old_sales: false, single_holds: None })
 }
 
 /// Reads one page from this node's replica.
@@ -207,15 +244,21 @@ pub(crate) fn list_doc() -> RouteDoc {
     let unshipped = "Lists the paid orders of which a line has units `to_ship`, oldest first. \
                      Follow `next_cursor` until it is absent.";
     // Generated clients pass the parameters by position, so a new one comes last.
-    RouteDoc::read("orders", "Lists orders: the newest, by state, by reference, or those to ship")
-        .with(query("reference", text(), reference))
-        .with(query("unshipped", one_of(&["true", "false"]), unshipped))
-        .with(query("limit", integer(1, PAGE_ORDERS_MAX.into()), "The page size; 100 by default."))
-        .with(cursor())
-        .with(consistency())
-        .with(query("state", one_of(&STATES.map(HoldState::word)), state))
-        .returns::<OrderPage>(200, "A page.")
-        .or(&[ProblemKind::ClusterRefused])
+    RouteDoc::read(
+        "orders",
+        "Lists orders: by state, reference, item or time of sale, or those to ship",
+    )
+    .with(query("reference", text(), reference))
+    .with(query("unshipped", one_of(&["true", "false"]), unshipped))
+    .with(query("limit", integer(1, PAGE_ORDERS_MAX.into()), "The page size; 100 by default."))
+    .with(cursor())
+    .with(consistency())
+    .with(query("state", one_of(&STATES.map(HoldState::word)), state))
+    .with(query("item", id(), "Lists the paid orders with this item, also as a part."))
+    .with(sales::sold_from())
+    .with(sales::sold_until())
+    .returns::<OrderPage>(200, "A page.")
+    .or(&[ProblemKind::ClusterRefused, ProblemKind::NotFound])
 }
 
 fn position_of(cursor: &str) -> Option<OrderPosition> {

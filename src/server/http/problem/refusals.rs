@@ -68,7 +68,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::ItemPaused { reason } => paused(reason.word()),
         Refusal::ItemClosed => ProblemBody::new(
             K::ItemClosed,
-            "The item is closed permanently and takes no new holds. Existing holds remain valid.",
+            "The item is closed for good. Its existing holds remain valid, unless it is cancelled.",
         ),
         Refusal::RegionClosed => ProblemBody::new(
             K::RegionClosed,
@@ -306,6 +306,11 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         HoldState::Expired if hold.lacks_offer() => {
             format!("The wait ended at {expired_at} without units. A new hold needs a fresh key.")
         }
+        HoldState::Released if let Some(cause) = hold.called_off() => format!(
+            "The item {:?} was cancelled, so nothing was sold: refund any payment. Other lines \
+             need a new order with a fresh key.",
+            cause.item
+        ),
         HoldState::Released if hold.lacks_offer() => {
             "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
         }

@@ -31,6 +31,8 @@ use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop};
 
 const TENANT: HeaderName = HeaderName::from_static(api::HEADER_TENANT);
+/// The value of `Holdfast-Tenant` that asks for the events of all tenants.
+pub(crate) const EVERY_TENANT: &str = "*";
 const KEY: HeaderName = HeaderName::from_static(api::HEADER_KEY);
 const DEADLINE: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
 const PREFER: HeaderName = HeaderName::from_static("prefer");
@@ -112,6 +114,12 @@ impl HttpCall {
             Some(own) => Ok(own),
             None => Ok(self.named_tenant()?.unwrap_or(DEFAULT_TENANT)),
         }
+    }
+
+    /// Returns whether a caller who may act for any tenant names all of them.
+    pub(crate) fn is_for_all_tenants(&self) -> bool {
+        self.clearance.principal.tenant().is_none()
+            && self.values(&TENANT).any(|name| name.trim_ascii() == EVERY_TENANT.as_bytes())
     }
 
     /// Returns the value of `Holdfast-Tenant`. Handlers must use [`HttpCall::tenant`].

@@ -13,7 +13,7 @@ use utoipa::openapi::Required;
 
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
 use super::access::audit::AuditDetail;
-use super::events::{CURSOR_EXPIRED, refuse_hidden_positions};
+use super::events::{CURSOR_EXPIRED, refuse_hidden_positions, tenant_of};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
 use super::request::HttpCall;
@@ -29,7 +29,7 @@ const SECRET_VERSION_MAX: u32 = 1_000_000_000;
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     refuse_hidden_positions(call)?;
-    let tenant = call.tenant()?.to_owned();
+    let tenant = tenant_of(state, call).await?;
     let name = call.id_in_path(2, "name")?;
     let WebhookRequest { url, item, types, after, secret_version } = read_request(call)?;
     let node = state.webhooks.get().cloned().unwrap_or_default();
@@ -142,12 +142,12 @@ async fn named(state: &HttpState, call: &HttpCall) -> Result<WebhookRecord, Http
 /// Reads the caller's webhooks from the local replica, once it has caught up with the leader.
 async fn of_tenant(state: &HttpState, call: &HttpCall) -> Result<Vec<WebhookRecord>, HttpError> {
     call.query(&[])?;
-    let tenant = call.tenant()?;
+    let tenant = tenant_of(state, call).await?;
     let deadline = call.deadline()?;
     if state.roster_lags(deadline).await? {
         return Err(not_ready());
     }
-    state.gateway.webhooks_of(tenant).ok_or_else(not_ready)
+    state.gateway.webhooks_of(&tenant).ok_or_else(not_ready)
 }
 
 fn not_ready() -> HttpError {
@@ -163,7 +163,7 @@ fn late() -> HttpError {
 fn too_many() -> HttpError {
     let detail = format!(
         "A tenant can have {TENANT_WEBHOOKS_MAX} webhooks, and a cluster {WEBHOOKS_MAX}. Remove \
-         one first."
+         one first. One webhook can serve all tenants: send `Holdfast-Tenant: *`."
     );
     HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("too-many-webhooks")
 }

@@ -136,6 +136,7 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
                 // Transfers and pending operations resume once the cluster runs.
                 Duty::Deliver { .. }
                 | Duty::Drain(_)
+                | Duty::CallOff { .. }
                 | Duty::ReportWriteOffs { .. }
                 | Duty::TellOrders { .. }
                 | Duty::Lower { .. }

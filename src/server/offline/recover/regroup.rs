@@ -197,5 +197,5 @@ fn lagging_webhooks(ledgers: &[Ledger], [a, b, c, d, ..]: [u8; 16]) -> Vec<(Stri
     let cluster = u32::from_be_bytes([a, b, c, d]);
     let end = EventCursor { cluster, shards: ledgers.iter().map(end_of).collect() };
     let lagging = ledgers[0].webhooks().filter(|hook| !hook.progress.cursor.covers(&end));
-    lagging.map(|hook| (hook.spec.tenant.clone(), hook.spec.name.clone())).collect()
+    lagging.map(|hook| (hook.spec.shown_tenant().to_owned(), hook.spec.name.clone())).collect()
 }

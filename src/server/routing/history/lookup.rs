@@ -32,6 +32,14 @@ const TOO_SLOW: &str = "a disk or a node did not answer in time";
 /// `None` if a row has moved since the point, so that memory must be read again.
 pub(crate) type LookupResult<T> = Result<Option<T>, Box<Outcome>>;
 
+/// A key of the index whose row is filed.
+#[derive(Debug)]
+pub(crate) struct FiledKey {
+    pub(crate) key: Vec<u8>,
+    volume: VolumeName,
+    place: RecordPlace,
+}
+
 /// A running node's access to the history of its cluster.
 #[derive(Debug, Clone)]
 pub struct HistoryReader(pub(crate) Arc<Router>);
@@ -82,33 +90,50 @@ impl Router {
     pub(crate) async fn filed_records(
         &self,
         point: HistoryPoint,
-        mut range: IndexRange,
+        range: IndexRange,
         limit: usize,
         deadline: Instant,
     ) -> LookupResult<Vec<FiledHit>> {
-        let shard = point.shard;
-        let mut hits = Vec::new();
-        while hits.len() < limit {
-            let wanted = (limit - hits.len()).min(KEYS_MAX);
+        let Some(keys) = self.filed_keys(point, range.clone(), limit, deadline).await? else {
+            return Ok(None);
+        };
+        let mut by_volume: BTreeMap<VolumeName, Vec<_>> = BTreeMap::new();
+        for (at, FiledKey { volume, place, .. }) in keys.iter().enumerate() {
+            by_volume.entry(*volume).or_default().push((at, *place));
+        }
+        let mut found = vec![None; keys.len()];
+        for (name, places) in by_volume {
+            let volume = self.volume_for(&range, (point.shard, name), deadline).await?;
+            places.into_iter().for_each(|(at, place)| found[at] = volume.hit(place));
+        }
+        Ok(Some(found.into_iter().flatten().collect()))
+    }
+
+    /// As [`Router::filed_records`], and reads no volume.
+    pub(crate) async fn filed_keys(
+        &self,
+        point: HistoryPoint,
+        mut range: IndexRange,
+        limit: usize,
+        deadline: Instant,
+    ) -> LookupResult<Vec<FiledKey>> {
+        let mut filed = Vec::new();
+        while filed.len() < limit {
+            let wanted = (limit - filed.len()).min(KEYS_MAX);
             let keys = self.complete_scan(point, &range, wanted, deadline).await?;
-            let mut by_volume: BTreeMap<VolumeName, Vec<_>> = BTreeMap::new();
-            for (at, place) in keys.iter().filter_map(|key| RecordPlace::of(key)).enumerate() {
-                match self.with_list(shard, |list| list.status_of(place.row, point)) {
-                    RowStatus::Filed(name) => by_volume.entry(name).or_default().push((at, place)),
+            let last = keys.get(wanted - 1).cloned();
+            for key in keys {
+                let Some(place) = RecordPlace::of(&key) else { continue };
+                match self.with_list(point.shard, |list| list.status_of(place.row, point)) {
+                    RowStatus::Filed(volume) => filed.push(FiledKey { key, volume, place }),
                     RowStatus::Absent => {}
                     RowStatus::Moved => return Ok(None),
                 }
             }
-            let mut found = vec![None; keys.len()];
-            for (name, places) in by_volume {
-                let volume = self.volume_for(&range, (shard, name), deadline).await?;
-                places.into_iter().for_each(|(at, place)| found[at] = volume.hit(place));
-            }
-            hits.extend(found.into_iter().flatten());
-            let Some(key) = keys.get(wanted - 1) else { break };
-            range.resume_after(key);
+            let Some(last) = last else { break };
+            range.resume_after(&last);
         }
-        Ok(Some(hits))
+        Ok(Some(filed))
     }
 
     /// Returns the first keys of a range, with all those of the volumes up to `point`.

@@ -1,8 +1,8 @@
 //! Deletes an item. A spread item is first paused on all its shards.
 
 use holdfast_ledger::{
-    Answer, Choice, Command, Delete, DeleteAtRevision, DeleteUnsold, Found, ItemName, ItemNumber,
-    ItemView, Query, Refusal, Retire,
+    Answer, AtRevision, CancelItem, Choice, Command, Delete, DeleteAtRevision, DeleteUnsold,
+    DoomedItem, Found, ItemName, ItemNumber, ItemView, Query, Refusal, Retire, StateChange,
 };
 
 use super::{ItemError, ItemSteps};
@@ -16,6 +16,16 @@ impl ItemSteps<'_> {
         revision: u64,
     ) -> Result<(ItemNumber, Origin), ItemError> {
         self.run_deletion(Command::DeleteAtRevision(DeleteAtRevision { name, revision })).await
+    }
+
+    /// Cancels or deletes an item of a deleted tenant, unless it has changed since it was read.
+    pub(crate) async fn wind_up(&self, item: DoomedItem) -> Result<(), ItemError> {
+        let DoomedItem { name, revision, must_cancel } = item;
+        if !must_cancel {
+            return self.delete_at_revision(name, revision).await.map(drop);
+        }
+        let change = StateChange::Cancel(CancelItem { name });
+        self.propose(Command::AtRevision(AtRevision { revision, change })).await.map(drop)
     }
 
     /// Deletes an item unless it has sales that have not shipped.

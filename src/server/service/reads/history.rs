@@ -1,15 +1,24 @@
 //! Completes a search of this node's replica with the filed records.
 
 use holdfast_ledger::shop::cart::LineRef;
-use holdfast_ledger::shop::history::{FiledHit, HistoryView, IndexRange};
+use holdfast_ledger::shop::history::{FiledHit, HistoryPoint, HistoryView, IndexRange};
 use holdfast_ledger::{HoldView, Ledger, ShardId};
 
+use crate::routing::HistoryReader;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::{Outcome, Reply};
 
 pub(super) fn failure(outcome: Outcome) -> FailedReply {
     FailedReply(Box::new(Reply::bare(outcome)))
+}
+
+/// The filed records that one state of a replica lacks.
+pub(super) struct HistoryLookup {
+    pub(super) reader: HistoryReader,
+    pub(super) point: HistoryPoint,
+    pub(super) range: IndexRange,
+    pub(super) limit: usize,
 }
 
 impl Gateway {
@@ -21,16 +30,11 @@ impl Gateway {
         read: impl Fn(&Ledger) -> (T, Option<(IndexRange, usize)>),
         merge: impl for<'a> Fn(HistoryView<'a>, T, &'a [FiledHit]) -> T,
     ) -> Result<T, FailedReply> {
-        let at_point = |ledger: &Ledger| {
-            let (found, range) = read(ledger);
-            let history = ledger.history();
-            (found, range.filter(|_| !history.is_empty()), history.point())
-        };
-        while let Some((found, range, point)) = self.read_local(shard, at_point) {
-            let Some((range, limit)) = range else { return Ok(found) };
-            let lacking =
-                if self.node.has_stopped() { Outcome::Late } else { Outcome::Unsupported };
-            let reader = self.node.history().ok_or_else(|| failure(lacking))?;
+        loop {
+            let (found, lookup) = self.read_at_point(shard, &read)?;
+            let Some(HistoryLookup { reader, point, range, limit }) = lookup else {
+                return Ok(found);
+            };
             let hits = Box::pin(reader.0.filed_records(point, range, limit, deadline)).await;
             if let Some(hits) = hits.map_err(|outcome| failure(*outcome))? {
                 let mut found = Some(found);
@@ -40,10 +44,28 @@ impl Gateway {
                 });
                 return merged.ok_or_else(|| failure(Outcome::Late));
             } else if runtime::now() >= deadline {
-                break;
+                return Err(failure(Outcome::Late));
             }
         }
-        Err(failure(Outcome::Late))
+    }
+
+    /// Calls `read`, and returns its result with the lookup that must complete it.
+    pub(super) fn read_at_point<T>(
+        &self,
+        shard: ShardId,
+        read: impl Fn(&Ledger) -> (T, Option<(IndexRange, usize)>),
+    ) -> Result<(T, Option<HistoryLookup>), FailedReply> {
+        let at_point = |ledger: &Ledger| {
+            let (found, range) = read(ledger);
+            let history = ledger.history();
+            (found, range.filter(|_| !history.is_empty()), history.point())
+        };
+        let (found, range, point) =
+            self.read_local(shard, at_point).ok_or_else(|| failure(Outcome::Late))?;
+        let Some((range, limit)) = range else { return Ok((found, None)) };
+        let lacking = if self.node.has_stopped() { Outcome::Late } else { Outcome::Unsupported };
+        let reader = self.node.history().ok_or_else(|| failure(lacking))?;
+        Ok((found, Some(HistoryLookup { reader, point, range, limit })))
     }
 
     /// Reads a line in this node's replica, or else in history.

@@ -16,5 +16,7 @@ pub(super) mod pace;
 pub(super) mod paid;
 mod predecessor;
 pub(super) mod sales;
+pub(super) mod sales_by_time;
 mod search;
 mod seats;
+mod tenants;

@@ -9,6 +9,7 @@
 
 mod block;
 mod file;
+mod losses;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::block::{EntrySpan, EventBlock};
 use self::file::{BlockReader, EventFile};
+use self::losses::EventLosses;
 use self::tail::EventTail;
 use self::writer::OpenFile;
 use super::disk::if_exists;
@@ -76,6 +78,8 @@ struct ShardRecord {
     names: Mutex<()>,
     /// The last of `files`, while it is being written.
     open: Mutex<Option<OpenFile>>,
+    /// Never held during I/O.
+    losses: Mutex<EventLosses>,
     is_write_queued: AtomicBool,
     is_failing: AtomicBool,
     holes: AtomicU64,

@@ -123,7 +123,7 @@ fn oldest_files_give_way_to_the_limit_and_to_the_log() {
         assert!((1..=34_000).contains(&disk.used_bytes()));
         disk.set_capacity(Some(FREE_BYTES_MIN));
         apply(&shard, 2_200).await;
-        assert_eq!((disk.used_bytes(), read(&shard, 2_000)), (0, 2_200), "served from memory");
+        assert_eq!((shard.figures().file_bytes, read(&shard, 2_000)), (0, 2_200), "from memory");
         disk.set_capacity(None);
         disk.fail_write(2, DiskFault::Io);
         for _ in 0..2 {

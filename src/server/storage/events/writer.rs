@@ -57,6 +57,7 @@ impl ShardEvents {
         *record.open.lock() = None;
         record.files.lock().clear();
         let Some(names) = if_exists(self.disk().list(dir))? else { return Ok(()) };
+        if kept == 0 { self.forget_losses() } else { self.load_losses() }?;
         for mut listed in names.iter().filter_map(|name| EventFile::named(name, self.at)) {
             let path = self.path(&listed);
             if listed.span.after < kept {
@@ -161,9 +162,12 @@ impl ShardEvents {
     /// Deletes the shard's oldest file and returns its size.
     fn delete_first(&self) -> Option<u64> {
         let record = self.record();
-        let _names = record.names.lock();
+        let first = record.files.lock().first().copied()?;
+        // A reader that misses the file must find it among the losses.
+        let noted = self.note_loss(&first);
+        let names = record.names.lock();
         let mut files = record.files.lock();
-        let first = (!files.is_empty()).then(|| files.remove(0))?;
+        files.remove(0);
         let was_last = files.is_empty();
         drop(files);
         if was_last {
@@ -171,6 +175,10 @@ impl ShardEvents {
         }
         if let Err(error) = if_exists(self.disk().remove(&self.path(&first))) {
             crate::warn!(%error, "cannot delete an event file before the next start");
+        }
+        drop(names);
+        if let Err(error) = noted.and_then(|()| self.store_losses()) {
+            crate::info!(%error, "a quiet tenant may meet a gap in its events");
         }
         Some(first.bytes)
     }

@@ -1,20 +1,19 @@
 //! The index of a shard's volumes: an ordered set of the keys of `ledger/shop/history/terms.rs`.
 //!
-//! Each volume also has a *mark*, with its name and the fingerprints of its placing keys. A mark is
-//! written after its keys and flushed with them, so the marks say which volumes an index has.
+//! Each volume also has a *mark*, with its name, the fingerprints of its placing keys, and a last
+//! byte for its [`KeyLevel`] above the basic one. A mark is written after its keys and flushed with
+//! them, so the marks say which volumes an index has.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 
-use holdfast_ledger::shop::history::{IndexRange, VolumeName};
+use holdfast_ledger::shop::history::{IndexRange, KeyLevel, VolumeName};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 /// The first byte of a mark's key.
 const MARK: u8 = 0;
-/// Ends the value of a mark if its volume's reasons are indexed. Older builds ignore this byte.
-const WITH_REASONS: u8 = 1;
 
 /// The volumes that an index has: all listed ones below `end`, except for the gaps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +33,7 @@ pub(crate) struct IndexScan {
 /// Gets a key and its value, and returns whether to go on.
 pub(super) type EntryVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
 
-type MarkVisitor<'a> = &'a mut dyn FnMut(VolumeName, &[[u8; 4]], bool);
+type MarkVisitor<'a> = &'a mut dyn FnMut(VolumeName, &[[u8; 4]], KeyLevel);
 
 /// An ordered map with one writer and any readers. Every call blocks.
 pub(super) trait HistoryIndex: Debug + Send + Sync {
@@ -62,18 +61,20 @@ pub(super) trait HistoryIndex: Debug + Send + Sync {
     fn mark(&self, name: VolumeName, fingerprints: Option<&[u32]>) {
         let key = [&[MARK][..], &name.number.to_be_bytes(), &name.hash.to_be_bytes()].concat();
         let bytes = fingerprints.map(|all| all.iter().flat_map(|it| it.to_le_bytes()));
-        let value = bytes.map(|bytes| Vec::from_iter(bytes.chain([WITH_REASONS])));
+        let value = bytes.map(|bytes| Vec::from_iter(bytes.chain([KeyLevel::NEWEST as u8])));
         self.set(&key, value.as_deref());
     }
 
-    /// Visits each mark, with its fingerprints in little-endian bytes and [`WITH_REASONS`].
+    /// Visits each mark, with its fingerprints in little-endian bytes.
     fn marks(&self, visit: MarkVisitor<'_>) -> io::Result<()> {
         self.visit(&IndexRange { from: vec![MARK], until: vec![MARK + 1] }, &mut |key, value| {
             if let Some((number, hash)) = key[1..].first_chunk().zip(key.last_chunk()) {
                 let number = u32::from_be_bytes(*number);
                 let hash = u128::from_be_bytes(*hash);
                 let (fingerprints, rest) = value.as_chunks();
-                visit(VolumeName { number, hash }, fingerprints, rest == [WITH_REASONS]);
+                let mut levels = [KeyLevel::Reasons, KeyLevel::Sales].into_iter();
+                let level = levels.find(|level| rest == [*level as u8]).unwrap_or_default();
+                visit(VolumeName { number, hash }, fingerprints, level);
             }
             true
         })

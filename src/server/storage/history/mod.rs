@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_ledger::shop::history::{
-    HistoryView, IndexRange, IndexTerms, Sought, Volume, VolumeName,
+    HistoryView, IndexRange, IndexTerms, KeyLevel, Sought, Volume, VolumeName,
 };
 use holdfast_ledger::{Settings, ShardId, UnixMs};
 use parking_lot::{Mutex, RwLock};
@@ -108,8 +108,8 @@ pub(crate) struct HistoryHealth {
     /// The missing volumes that no member has given at the last attempt.
     pub(crate) unobtainable: BTreeSet<VolumeName>,
     pub(crate) coverage: IndexCoverage,
-    /// Whether the coverage also holds for the keys of reasons.
-    has_reasons: bool,
+    /// The keys for which the coverage holds.
+    level: KeyLevel,
     /// The volumes and indexes that were found damaged or deleted since the start.
     pub(crate) damages: u64,
     /// The reason why the last upkeep could not write.
@@ -168,7 +168,7 @@ impl ShardHistory {
             let index = own.index.read();
             // Read first: the index may gain volumes during the scan.
             let health = own.health.lock();
-            let is_complete = health.has_reasons || !range.is_of_reasons();
+            let is_complete = range.level() <= health.level;
             let coverage = is_complete.then(|| health.coverage.clone())?;
             drop(health);
             let keys = index.as_ref()?.keys(&range, limit).map_err(|error| {

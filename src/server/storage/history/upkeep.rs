@@ -6,12 +6,12 @@
 //! A file is deleted as soon as its volume is off the list. An older checkpoint may still list it,
 //! but whoever loads that one also replays the entry that has removed it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 
-use holdfast_ledger::shop::history::{HistoryView, IndexTerms, Volume, VolumeName};
+use holdfast_ledger::shop::history::{HistoryView, IndexTerms, KeyLevel, Volume, VolumeName};
 
 use super::filter::KeyFilter;
 use super::index::{HistoryIndex, IndexCoverage, MemoryIndex};
@@ -100,8 +100,8 @@ pub(super) struct UpkeepState {
     stored: BTreeSet<VolumeName>,
     filtered: BTreeSet<VolumeName>,
     indexed: BTreeSet<VolumeName>,
-    /// The indexed volumes whose reasons an older build has left out.
-    outdated: BTreeSet<VolumeName>,
+    /// The indexed volumes of which an older build has left out some keys.
+    outdated: BTreeMap<VolumeName, KeyLevel>,
     unflushed: usize,
 }
 
@@ -157,7 +157,7 @@ impl ShardHistory {
         }
         health.unobtainable.retain(|name| missing.binary_search(name).is_ok());
         health.coverage = IndexCoverage { end: request.end, gaps };
-        health.has_reasons = state.outdated.is_empty();
+        health.level = state.outdated.values().copied().min().unwrap_or(KeyLevel::NEWEST);
         health.missing = missing;
         health.error = error;
         UpkeepProgress { saved, has_more, is_settled: is_settled && state.unflushed == 0 }
@@ -297,10 +297,10 @@ impl ShardHistory {
         // Recalled rows stay in the marks, so there may be more keys than rows.
         let mut filter = KeyFilter::for_keys(request.rows.max(self.filter.read().keys));
         let mut marked = BTreeSet::new();
-        index.marks(&mut |name, keys, has_reasons| {
+        index.marks(&mut |name, keys, level| {
             filter.extend(keys.iter().copied().map(u32::from_le_bytes));
             marked.insert(name);
-            state.outdated.extend((!has_reasons).then_some(name));
+            state.outdated.extend((level < KeyLevel::NEWEST).then_some((name, level)));
         })?;
         // The filter of a lost index stays good.
         if state.filtered.is_subset(&marked) {
@@ -337,11 +337,11 @@ impl ShardHistory {
         gone.extend(request.unlisted(&state.indexed).take(UNFLUSHED_MAX));
         gone.iter().try_for_each(|name| self.discard(*name, index, (request, state)))?;
         let room = UNFLUSHED_MAX.saturating_sub(state.unflushed);
-        let names = state.outdated.iter().copied().chain(request.beyond(&state.indexed)).collect();
+        let names = state.outdated.keys().copied().chain(request.beyond(&state.indexed)).collect();
         self.for_volumes((names, room), (request, state), |volume, state| {
             let mut keys = self.terms.keys_of(volume);
-            if state.outdated.remove(&volume.name()) {
-                keys.retain(|key| IndexTerms::is_reason(key));
+            if let Some(level) = state.outdated.remove(&volume.name()) {
+                keys.retain(|key| KeyLevel::of(key) > level);
             }
             keys.sort_unstable();
             keys.iter().for_each(|key| index.set(key, Some(&[])));

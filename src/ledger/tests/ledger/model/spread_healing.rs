@@ -60,7 +60,10 @@ impl World {
                 false
             }
             Duty::Lower { .. } | Duty::Delete { .. } => true,
-            Duty::Drain(_) | Duty::ReportWriteOffs { .. } | Duty::TellOrders { .. } => {
+            Duty::Drain(_)
+            | Duty::CallOff { .. }
+            | Duty::ReportWriteOffs { .. }
+            | Duty::TellOrders { .. } => {
                 panic!("no step of this model leads to {duty:?}")
             }
         }

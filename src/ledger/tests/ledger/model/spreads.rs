@@ -330,11 +330,13 @@ impl World {
             Found::Levels(levels) => levels.buckets.into_iter().find(|b| b.bucket.0 == from as u16),
             _ => None,
         };
+        // A pledge is off sale, and so not lendable, but may go to its own bucket.
+        let pledged = if (from, to) == (0, 2) { self.now().pledged as u64 } else { 0 };
         let expected = self.now().send(from, to, &send);
         let answer = self.ask(shard, Command::SendStock(send), &expected);
         if let Answer::Sent { sent, floor_sent: floor } = answer {
             let lendable = lendable.expect("it was open").lendable;
-            assert!(same || send.quantity <= lendable, "more was lent than could be");
+            assert!(same || send.quantity <= lendable + pledged, "more was lent than could be");
             self.net.push(Message::Accept { life, from, to, sent, floor });
         }
     }

@@ -87,6 +87,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         touched_items: _,
         erased_lines: _,
         shares_watermarks: _,
+        may_have_cancelled_items: _,
         budget: _,
         swept: _,
         unanswered: _,

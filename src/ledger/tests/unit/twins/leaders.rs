@@ -51,6 +51,16 @@ impl Market {
                     SendStock { from, to, quantity, acked: 0, if_sent, same_region, bound: 90 };
                 self.send(own, Command::SendStock(send));
             }
+            Duty::CallOff { bucket, .. } => {
+                let calls = self.ledger(own).calls_to_end(bucket, 0, 4);
+                for call in calls.into_iter().flat_map(|(_, calls)| calls) {
+                    let decides = |shard: &ShardId| {
+                        self.ledger(*shard).has_bucket(call.hold.address().bucket)
+                    };
+                    let decider = [own, call.hold.home].into_iter().find(decides).unwrap_or(own);
+                    self.send(decider, Command::CallOff(call));
+                }
+            }
             Duty::TellOrders { bucket, home } => {
                 let notes = (0..).map_while(|slot| self.ledger(own).notes_of_erasure(bucket, slot));
                 for note in Vec::from_iter(notes.flatten()) {

@@ -17,6 +17,7 @@ use super::history::{BUYERS, operation_key};
 use super::*;
 use crate::holds::recent_sales::SalesRate;
 use crate::shop::draw::DrawRef;
+use crate::shop::sales::{SalePosition, SaleSearch};
 use crate::shop::seats::UnitWish;
 use crate::{Demand, Place, RegionOrdinal, Rule};
 
@@ -128,6 +129,8 @@ impl Twins {
             assert!(it.may_have_duties() || it.next_duties(DutyCursor::default(), 1).0.is_empty());
             assert_eq!(it.has_owing_carts(), it.cart_backlog().0 > 0);
         });
+        self.agree("calendar", |it| it.calendar_at(it.now()));
+        self.agree("tenants", |it| Vec::from_iter(it.tenants_with_data()));
         self.agree("whether the gate looks for draws", |it| it.has_draws());
         self.agree("draws", |it| Vec::from_iter(it.draws_after(None).map(|it| it.item)));
         self.agree("webhooks", |it| Vec::from_iter(it.webhooks()));
@@ -135,7 +138,7 @@ impl Twins {
             let access = it.access();
             let (tokens, actions) =
                 (Vec::from_iter(access.tokens()), Vec::from_iter(access.actions()));
-            (access.mark(), tokens, access.tenants(), actions)
+            (access.mark(), tokens, access.tenants(), actions, Vec::from_iter(access.removals()))
         });
     }
 
@@ -146,6 +149,11 @@ impl Twins {
         self.agree(tenant, |it| (it.has_book(tenant), it.find_orders((tenant, "o7"), None, 9)));
         self.agree(tenant, |it| it.unshipped_orders(tenant, None, 100).orders);
         self.agree(tenant, |it| it.unshipped_holds(tenant));
+        self.agree(tenant, |it| (it.has_data_of(tenant), it.first_items_of(tenant)));
+        self.agree(tenant, |it| {
+            let mut figures = crate::TenantFigures::default();
+            (it.add_tenant_figures(tenant, None, &mut figures), figures)
+        });
         self.agree(tenant, |it| {
             let mut scan = crate::shop::order::OrderScan::new(None, None, 100);
             std::iter::repeat_with(|| it.scan_orders(tenant, &mut scan)).flatten().next()
@@ -230,6 +238,14 @@ impl Twins {
     /// Compares the first steps through an item's holds and adjustments.
     fn compare_steps(&self, owned: &ItemName) {
         let name = owned.borrowed();
+        self.agree(name, |it| {
+            let (item, _) = it.named(name)?;
+            let from = SalePosition::default();
+            let search = SaleSearch { item, from, until: UnixMs(u64::MAX), limit: 8 };
+            let calls = it.buckets_of(item).map(|bucket| it.calls_to_end(bucket.key, 0, 8));
+            assert!(it.buckets_of(item).all(|bucket| it.has_bucket(bucket.key)));
+            Some((it.sale_figures(search), it.listed_sales(search), Vec::from_iter(calls)))
+        });
         let listing = HoldListing { name, state: HoldState::Sold, after: None, limit: 8 };
         self.agree(name, |it| {
             let step = it.hold_list_step(listing);

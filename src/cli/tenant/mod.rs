@@ -1,14 +1,16 @@
-//! `holdfast tenant`: sets and lists tenants' limits.
+//! `holdfast tenant`: lists, limits, exports and deletes tenants.
+
+mod export;
+mod removal;
 
 use clap::{Args, Subcommand};
 use holdfast_client::{CallError, Client, path_segment};
 use http::Method;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::access::report_change;
-use super::output::format::or_blank;
-use super::output::table;
+use super::output::{list_in, present, rows};
 use super::request::{fetch_as, send};
 use super::response::decode;
 use super::{CliError, GlobalArgs};
@@ -29,10 +31,32 @@ pub(super) enum TenantVerb {
         #[command(flatten)]
         limits: LimitArgs,
     },
-    /// List the tenants that have limits or a token.
+    /// List every tenant, with its items, its held and sold units, and its limits.
     #[command(after_help = "Example:
   holdfast tenant list")]
     List,
+    /// Write all that a tenant has into a new directory, as lines of JSON.
+    ///
+    /// The files are read while the tenant sells. For a final copy, revoke its tokens first.
+    /// `tenant.json` is written last, so a directory without it is incomplete.
+    #[command(after_help = "Example:
+  holdfast tenant export shop --to shop-2027")]
+    Export(export::TenantExportArgs),
+    /// Delete a tenant with its items, orders, events, tokens and webhooks.
+    ///
+    /// Every call for its name then answers 403, until `tenant free`. The command needs every node,
+    /// and is safe to interrupt and to repeat.
+    #[command(after_help = "Examples:
+  holdfast tenant delete shop
+  holdfast tenant delete shop --erase-sales --yes")]
+    Delete(removal::TenantDeleteArgs),
+    /// Let the name of a deleted tenant be used again.
+    ///
+    /// Wait until no payment callback can come for the old tenant. It would find no order, and the
+    /// shop would refund one that has shipped.
+    #[command(after_help = "Example:
+  holdfast tenant free shop")]
+    Free(removal::TenantFreeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -112,26 +136,25 @@ impl LimitArgs {
 }
 
 impl TenantVerb {
+    /// Returns whether the verb may take long or ask a question, and shows its own progress.
+    pub(super) fn shows_progress(&self) -> bool {
+        !matches!(self, TenantVerb::Set { .. } | TenantVerb::List)
+    }
+
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let client = global.client()?;
         let console = global.console();
         match self {
             TenantVerb::List => {
                 let response = client.get(TENANTS).await?.body;
-                let mut tenants = table(&[&["tenant"], &LIMITS[..]].concat());
-                for TenantWithLimits { tenant, limits } in decode::<Vec<_>>(&response["tenants"])? {
-                    tenants.add_row([
-                        tenant,
-                        or_blank(limits.calls_per_second),
-                        or_blank(limits.buyer_attempts_per_minute),
-                        or_blank(limits.holds),
-                        or_blank(limits.hide_positions),
-                    ]);
-                }
+                let tenants = tenant_table(list_in(&response));
                 console.data(&response, || tenants);
             }
+            TenantVerb::Export(args) => Box::pin(args.run(&global)).await?,
+            TenantVerb::Delete(args) => Box::pin(args.run(&global)).await?,
+            TenantVerb::Free(args) => args.run(&client, console).await?,
             TenantVerb::Set { name, limits } => {
-                let path = format!("{TENANTS}/{}", path_segment(&name));
+                let path = tenant_path(&name);
                 let old: TenantWithLimits = decode(&client.get(&path).await?.body)?;
                 let body = json!(limits.applied_to(old.limits));
                 let change = send(&client, Method::PUT, &path, Some(&body)).await?;
@@ -140,6 +163,27 @@ impl TenantVerb {
         }
         Ok(())
     }
+}
+
+fn tenant_path(name: &str) -> String {
+    format!("{TENANTS}/{}", path_segment(name))
+}
+
+/// Shows the state and each limit only if some tenant has one.
+fn tenant_table(tenants: &[Value]) -> comfy_table::Table {
+    let flatten = |tenant: &Value| {
+        let mut row = tenant.clone();
+        for limit in LIMITS {
+            row[limit] = json!(tenant["limits"].get(limit).filter(|it| **it != false));
+        }
+        row["state"] = json!(tenant.get("state").filter(|state| *state != "open"));
+        row
+    };
+    let list = Vec::from_iter(tenants.iter().map(flatten));
+    let mut columns = vec!["tenant"];
+    columns.extend(present(&list, &["state", "items", "held", "sold", "to_ship"]));
+    columns.extend(present(&list, &LIMITS));
+    rows(&list, &columns)
 }
 
 #[cfg(test)]

@@ -1,0 +1,210 @@
+//! `holdfast tenant export`: writes all that a tenant has, as the API shows it.
+//!
+//! Each file has one object of JSON in a line, in no order. Memory does not grow with the tenant.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File};
+use std::io::{BufWriter, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::api::{LIST_LIMIT_MAX, Timestamp};
+use holdfast_client::{CallError, Client, PAGE_ORDERS_MAX, path_segment};
+use holdfast_server::clock::WallClock;
+use holdfast_server::whole_file::write_whole;
+use serde_json::{Value, json};
+
+use crate::item::concurrency;
+use crate::output::{list_in, progress, table};
+use crate::request::{for_each_listed, for_each_page, item_path};
+use crate::{CliError, GlobalArgs};
+
+/// The names of the files, without `.jsonl`.
+const FILES: [&str; 10] = [
+    "items",
+    "stock",
+    "halls",
+    "draws",
+    "links",
+    "adjustments",
+    "orders",
+    "holds",
+    "sales",
+    "webhooks",
+];
+
+#[derive(Debug, Args)]
+pub(crate) struct TenantExportArgs {
+    /// The tenant.
+    name: String,
+    /// The directory. It must be new or empty.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+}
+
+struct ExportFile {
+    path: PathBuf,
+    writer: BufWriter<File>,
+    lines: u64,
+}
+
+struct TenantExport {
+    client: Client,
+    files: RefCell<BTreeMap<&'static str, ExportFile>>,
+}
+
+impl TenantExportArgs {
+    pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
+        let client =
+            GlobalArgs { tenant: Some(self.name.clone()), ..global.clone() }.bulk_client()?;
+        let began_at = Timestamp(WallClock::system().now().0);
+        let order_book = client.get("/v1/order-book").await?.body;
+        self.check_exists(&client).await?;
+        let export = TenantExport { client, files: RefCell::new(create_files(&self.to)?) };
+        export.write_items().await?;
+        export.write_orders().await?;
+        export.copy_list("webhooks", "/v1/webhooks?", None).await.or_else(unless_hidden)?;
+
+        let mut counts = BTreeMap::new();
+        for (name, ExportFile { path, mut writer, lines }) in export.files.into_inner() {
+            let synced = writer.flush().and_then(|()| writer.get_ref().sync_all());
+            synced.map_err(|error| CliError::file(&path, error))?;
+            counts.insert(format!("{name}.jsonl"), lines);
+        }
+        let summary = json!({
+            "tenant": self.name, "began_at": began_at, "order_book": order_book, "lines": counts,
+        });
+        let path = self.to.join("tenant.json");
+        write_whole(&path, format!("{summary}\n").as_bytes(), 0o600)
+            .map_err(|error| CliError::file(&path, error))?;
+        let mut files = table(&["file", "lines"]);
+        files.add_rows(counts.into_iter().map(|(name, lines)| [name, lines.to_string()]));
+        global.console().data(&summary, || files);
+        Ok(())
+    }
+
+    /// Every name is a tenant, so a misspelt one would give empty files.
+    async fn check_exists(&self, client: &Client) -> Result<(), CliError> {
+        for path in [
+            "/v1/items?limit=1",
+            "/v1/orders?limit=1",
+            "/v1/orders?limit=1&sold_from=1970-01-01T00:00:00Z",
+        ] {
+            if !list_in(&client.get(path).await?.body).is_empty() {
+                return Ok(());
+            }
+        }
+        let name = &self.name;
+        Err(CliError::Broken(format!(
+            "the tenant {name:?} has no items and no orders. `holdfast tenant list` shows all"
+        )))
+    }
+}
+
+/// A tenant whose log positions are hidden may not read its webhooks.
+fn unless_hidden(error: CliError) -> Result<(), CliError> {
+    match error {
+        CliError::Refused(problem) if problem.reason_code() == Some("positions") => Ok(()),
+        other => Err(other),
+    }
+}
+
+fn create_files(dir: &Path) -> Result<BTreeMap<&'static str, ExportFile>, CliError> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    let mut entries =
+        created.and_then(|()| dir.read_dir()).map_err(|it| CliError::file(dir, it))?;
+    if entries.next().is_some() {
+        return Err(CliError::file(dir, "the directory is not empty: name a new one"));
+    }
+    let create = |name| {
+        let path = dir.join(format!("{name}.jsonl"));
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
+        let writer = BufWriter::new(file.map_err(|error| CliError::file(&path, error))?);
+        Ok((name, ExportFile { path, writer, lines: 0 }))
+    };
+    FILES.into_iter().map(create).collect()
+}
+
+impl TenantExport {
+    async fn write_items(&self) -> Result<(), CliError> {
+        let spinner = progress::spinner("exporting the items");
+        let at_once = concurrency(&self.client).await;
+        let mut done = 0;
+        let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
+        for_each_page(&self.client, &path, async |page| {
+            let items = stream::iter(list_in(page)).map(Ok);
+            items.try_for_each_concurrent(at_once, |item| self.write_item(item)).await?;
+            done += list_in(page).len();
+            spinner.set_message(format!("exported {done} items"));
+            Ok(())
+        })
+        .await?;
+        let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}");
+        self.copy_list("stock", &path, None).await
+    }
+
+    async fn write_item(&self, definition: &Value) -> Result<(), CliError> {
+        self.write("items", definition)?;
+        let name = definition["item"].as_str().unwrap_or_default();
+        let item = Some(name);
+        let list = |tail| item_path(name, &format!("/{tail}?limit={LIST_LIMIT_MAX}"));
+        self.copy_list("sales", &list("sales"), item).await?;
+        self.copy_list("adjustments", &list("adjustments"), item).await?;
+        let holds = format!("/v1/holds?limit={LIST_LIMIT_MAX}&item={}", path_segment(name));
+        self.copy_list("holds", &holds, item).await?;
+        self.copy_part("halls", name, "sections").await?;
+        self.copy_part("links", name, "links").await?;
+        if !definition["draw"].is_null() {
+            self.write("draws", &of_item(self.read(name, "draw").await?, item))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the paid orders last, so that an order which is paid meanwhile is not missed.
+    async fn write_orders(&self) -> Result<(), CliError> {
+        let _spinner = progress::spinner("exporting the orders");
+        let orders = format!("/v1/orders?limit={PAGE_ORDERS_MAX}");
+        for state in ["held", "released", "expired"] {
+            self.copy_list("orders", &format!("{orders}&state={state}"), None).await?;
+        }
+        self.copy_list("orders", &format!("{orders}&sold_from=1970-01-01T00:00:00Z"), None).await
+    }
+
+    async fn copy_list(&self, file: &str, path: &str, item: Option<&str>) -> Result<(), CliError> {
+        let write = async |entry: &Value| self.write(file, &of_item(entry.clone(), item));
+        for_each_listed(&self.client, path, write).await
+    }
+
+    /// Writes an item's resource, unless its list of the same name is empty, or cannot exist.
+    async fn copy_part(&self, file: &str, item: &str, part: &str) -> Result<(), CliError> {
+        let body = match self.read(item, part).await {
+            Err(CallError::Refused(problem)) if problem.slug == "validation" => return Ok(()),
+            read => read?,
+        };
+        if list_in(&body[part]).is_empty() {
+            return Ok(());
+        }
+        self.write(file, &of_item(body, Some(item)))
+    }
+
+    async fn read(&self, item: &str, part: &str) -> Result<Value, CallError> {
+        Ok(self.client.get(&item_path(item, &format!("/{part}"))).await?.body)
+    }
+
+    fn write(&self, file: &str, object: &Value) -> Result<(), CliError> {
+        let mut files = self.files.borrow_mut();
+        let file = files.get_mut(file).expect("`FILES` has every name");
+        file.lines += 1;
+        writeln!(file.writer, "{object}").map_err(|error| CliError::file(&file.path, error))
+    }
+}
+
+fn of_item(mut object: Value, item: Option<&str>) -> Value {
+    if let Some((members, item)) = object.as_object_mut().zip(item) {
+        members.insert("item".to_owned(), item.into());
+    }
+    object
+}
