@@ -194,6 +194,9 @@ pub struct ItemInfo {
     /// True after a collapse: bucket 0 takes all new holds, and the other buckets are dormant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collapsed: bool,
+    /// True if the item is closed because its sale was called off.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cancelled: bool,
     /// True if all regions are kept on the item's home shard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local_regions: bool,
@@ -327,6 +330,17 @@ impl Client {
     /// As [`Client::put_item`].
     pub async fn close_item(&self, item: &str, deadline: Instant) -> Result<ItemInfo, CallError> {
         self.switch_item(item, "close", deadline).await
+    }
+
+    /// Calls off an item's sale for good. Returns once its unpaid orders are released on every
+    /// shard. Paid ones stay paid, until [`Client::return_sales`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::put_item`]. After `Unknown`, some unpaid orders may still sell.
+    pub async fn cancel_item(&self, item: &str, deadline: Instant) -> Result<ItemInfo, CallError> {
+        let path = format!("{}/cancel", resource("items", item)?);
+        ItemInfo::read(self.complete(Method::POST, &path, deadline).await?.body)
     }
 
     /// Deletes an item that has no open holds and no unshipped sales.

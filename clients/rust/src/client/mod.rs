@@ -21,6 +21,7 @@ mod batcher;
 mod budget;
 mod changes;
 mod checkout;
+mod completion;
 mod config;
 #[doc(hidden)]
 pub mod connector;
@@ -50,12 +51,14 @@ mod request;
 mod reservation;
 mod retry;
 mod returned;
+mod sales;
 mod sections;
 mod selection;
 mod slots;
 mod stalls;
 mod stock;
 mod stock_batch;
+mod tenants;
 mod transport;
 mod urgency;
 mod watch;
@@ -99,10 +102,12 @@ pub use receipts::KeyReceipt;
 pub use reservation::{Cancellation, Reservation, ReservationState, UndeliverableUnits};
 #[doc(hidden)]
 pub use returned::{is_cart, is_exchanged, is_restored_alone};
+pub use sales::{ItemSale, SalesReportRow, SoldBetween};
 pub use sections::{RowPlace, Section, SectionRow, UnitState};
 pub use selection::{Selection, SoldUnits};
 pub use stock::{Counted, StockReport};
 pub use stock_batch::{StockChange, StockChanged};
+pub use tenants::TenantInfo;
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
 
 pub use crate::api::{HoldState, ItemAdjustment, StockRow};

@@ -30,7 +30,7 @@ pub struct OrderRules {
 
 impl Client {
     /// Lists the orders, or those in one state, newest first. The list has no filed orders, which
-    /// [`Client::find_orders`] finds.
+    /// [`Client::find_orders`] and [`Client::list_paid_orders`] find.
     pub fn list_orders(&self, state: Option<HoldState>) -> Listing<Reservation> {
         let mut path = format!("/v1/orders?limit={PAGE_ORDERS_MAX}");
         if let Some(state) = json!(state).as_str() {
