@@ -45,6 +45,7 @@ from collections.abc import (
 )
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, fields, replace
+from datetime import date, datetime
 from itertools import islice
 from typing import (
     Any,
@@ -65,6 +66,7 @@ __all__ = [
     "AdjustedTogether",
     "Adjustment",
     "BundlePart",
+    "Cancellation",
     "Client",
     "Counted",
     "Delta",
@@ -79,6 +81,7 @@ __all__ = [
     "HoldfastError",
     "Item",
     "ItemDefinition",
+    "ItemSale",
     "Json",
     "Movement",
     "MovementPage",
@@ -91,12 +94,15 @@ __all__ = [
     "Response",
     "Row",
     "SaleWindow",
+    "SalesReportRow",
     "Section",
     "SectionDefinition",
     "Sold",
     "Stock",
     "StockCause",
     "StockChange",
+    "Tenant",
+    "TenantLimits",
     "Undeliverable",
     "UnitState",
     "Unknown",
@@ -172,6 +178,8 @@ _SLOWED_PAUSE_SECONDS = 1.0
 _LAST_PAUSE_SECONDS = 0.25
 # The least pause after a reset, a timeout or a failed dial.
 _SILENT_PAUSE_SECONDS = 0.05
+# The pause before the repeat of a change that has answered 202.
+_REPEAT_PAUSE_SECONDS = 0.05
 # An attempt waits this share of its time before a probe, and the probe as long for its answer.
 _PATIENCE_SHARE = 0.3
 # A waiting attempt checks this often whether its node has vanished.
@@ -198,6 +206,8 @@ _LASTING = (404, 409, 410, 413, 422)
 _ENDED = ("hold-expired", "hold-released", "hold-returned")
 _PAY_WITHIN_MS_MAX = 60 * 86_400_000
 _FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway"
+_UNFINISHED = "the change has begun, but is not complete"
+_BEFORE_ALL_SALES = "1970-01-01T00:00:00Z"
 _FLAG_DEFAULTS = {
     "restock": True,
     "lines": False,
@@ -216,12 +226,14 @@ _SUBJECT_IN_PATH = re.compile("/v1/(?:items|holds)/([^/?]+)")
 _URGENT_PATHS = ("/v1/holds/", "/v1/orders/", "/v1/receipts/")
 # A `POST` to these paths may be a new placement.
 _PLACEMENT_PATH = re.compile("/v1/(orders|items/[^/]+/holds|holds:batch)")
-# Each name is a member that a node has in every success of these routes under /v1/.
+# Each name is a member that a node has in every success of these routes, here without /v1/.
 _MARKS = {
     "extends_left": re.compile("POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+"),
-    "item": re.compile("[A-Z]+ items/[^/]+|POST items/[^/]+/(adjustments|pause|resume|close)"),
+    "item": re.compile(
+        "[A-Z]+ items/[^/]+|POST items/[^/]+/(adjustments|pause|resume|close|cancel)"
+    ),
     "state": re.compile("(GET|POST) receipts/.+"),
-    "items": re.compile("GET (items|stock)|POST adjustments"),
+    "items": re.compile("GET (items|stock|sales-report)|POST adjustments"),
     "holds": re.compile("GET holds"),
     "orders": re.compile("GET orders"),
     "events": re.compile("GET events"),
@@ -231,6 +243,9 @@ _MARKS = {
     "movements": re.compile("GET items/[^/]+/movements"),
     "sections": re.compile("GET items/[^/]+/(sections|units)"),
     "rows": re.compile("(GET|PUT) items/[^/]+/sections/.+"),
+    "sales": re.compile("GET items/[^/]+/sales|POST items/[^/]+/returns"),
+    "tenants": re.compile("GET /admin/v1/tenants"),
+    "pending_nodes": re.compile("DELETE /admin/v1/tenants/[^/]+|POST /admin/v1/tenants/[^/]+/free"),
 }
 _LONG_POLL = re.compile(r"(/v1/events\?(?:.*&)?wait_ms=)([0-9]{1,5})(&.*|)")
 
@@ -241,6 +256,17 @@ class Undeliverable:
 
     item: str
     quantity: int
+
+
+@dataclass(frozen=True)
+class Cancellation:
+    """The cancelled item that has ended an unpaid hold or order.
+
+    `line` is the index of the requested line that has the item, or a bundle with it.
+    """
+
+    item: str
+    line: int | None = None
 
 
 @dataclass(frozen=True)
@@ -262,6 +288,10 @@ class Hold:
     does not cover, and 1 for an order that must wait.
     `missing_lines` counts the lines that `lines` omits: they are forgotten, or of a deleted item.
     The return of a whole order has a `warning` if it may not have done what the caller meant.
+
+    A released hold has `cancelled` if `Client.cancel_item` has ended it.
+    `returned_in_bulk` is the units that `Client.return_sales` has taken back.
+    `Client.list_paid_orders` sets `sold_at`, which is the time of the placement if `undated`.
     """
 
     id: str
@@ -311,6 +341,10 @@ class Hold:
     missing_lines: int = 0
     undeliverable: list[Undeliverable] = field(default_factory=list, hash=False)
     warning: str | None = None
+    cancelled: Cancellation | None = None
+    returned_in_bulk: int = 0
+    sold_at: str | None = None
+    undated: bool = False
 
 
 @dataclass(frozen=True)
@@ -524,6 +558,69 @@ class Item:
     local_regions: bool = False
     limit_period_ms: int | None = None
     limit_per_region: bool = False
+    # True if the item is closed because its sale was called off.
+    cancelled: bool = False
+
+
+@dataclass(frozen=True)
+class ItemSale:
+    """The units of one item that the hold, line or bundle's part `id` has sold.
+
+    `quantity` units were paid for. Of these, `sold` are sold now, and `Client.return_sales` has
+    taken back `returned_in_bulk` so far.
+    `included` marks a part of a bundle, such as one date of a season ticket.
+    `sold_at` is the time of the placement if the sale is `undated`.
+    A line or a part has the id and the `reference` of its `order`.
+    """
+
+    id: str
+    sold_at: str
+    undated: bool
+    included: bool
+    quantity: int
+    sold: int
+    shipped: int
+    returned_in_bulk: int
+    order: str | None = None
+    reference: str | None = None
+    buyer: str | None = None
+
+
+@dataclass(frozen=True)
+class SalesReportRow:
+    """The units of an item that were `sold` on some days.
+
+    Of these, `returned` have come back since, and `undated` count at their placement.
+    """
+
+    item: str
+    sold: int
+    returned: int
+    undated: int
+
+
+class TenantLimits(TypedDict):
+    """A tenant's limits. `None` means no limit."""
+
+    calls_per_second: int | None
+    buyer_attempts_per_minute: int | None
+    holds: int | None
+    hide_positions: bool
+
+
+@dataclass(frozen=True)
+class Tenant:
+    """A tenant, with the number of its `items` and the units that are held, sold and to ship."""
+
+    tenant: str
+    state: Literal["open", "deleting", "deleted"]
+    items: int
+    held: int
+    sold: int
+    to_ship: int
+    limits: TenantLimits = field(hash=False)
+    # In a shop, the holds that one shard remembers.
+    holds_max: int | None = None
 
 
 class Row(TypedDict, total=False):
@@ -652,6 +749,8 @@ class Event:
     # Names the cluster, within which `id` is unique.
     source: str = ""
     specversion: str = "1.0"
+    # A node of release 0.1.1 omits it.
+    tenant: str | None = None
 
 
 @dataclass(frozen=True)
@@ -890,6 +989,8 @@ class _Call:
     answer_within: float = math.inf
     # The call is urgent although its path does not say so, like the placement of a paid purchase.
     is_marked_urgent: bool = False
+    # The change may be repeated although it has no key.
+    is_repeatable: bool = False
 
     def is_urgent(self) -> bool:
         """Returns whether the call continues a purchase. Its retries need no token."""
@@ -1389,7 +1490,8 @@ def _hold(body: Json) -> Hold:
     if "lines" in body:
         body = body | {"lines": [_hold(line) for line in body["lines"]]}
     undeliverable = [_typed(Undeliverable, it) for it in body.get("undeliverable", ())]
-    return _typed(Hold, body, undeliverable=undeliverable)
+    cancelled = _typed(Cancellation, body["cancelled"]) if "cancelled" in body else None
+    return _typed(Hold, body, undeliverable=undeliverable, cancelled=cancelled)
 
 
 def _event(body: Json) -> Event:
@@ -1474,6 +1576,33 @@ def _seconds(name: str, value: object) -> float:
     if not value > 0:
         raise ValueError(_wrong(name, "above 0", value))
     return value
+
+
+def _time(name: str, value: object) -> str:
+    if isinstance(value, str):
+        return value
+    if not isinstance(value, datetime):
+        raise TypeError(_wrong(name, "a datetime or RFC 3339 text", value))
+    if value.utcoffset() is None:
+        raise ValueError(_wrong(name, "a datetime with a time zone", value))
+    return value.isoformat()
+
+
+def _day(name: str, value: object) -> str:
+    if isinstance(value, str):
+        return value
+    # The day of a `datetime` depends on the zone.
+    if not isinstance(value, date) or isinstance(value, datetime):
+        raise TypeError(_wrong(name, 'a date or text like "2027-01-05"', value))
+    return value.isoformat()
+
+
+def _sold_between(sold_from: object, sold_until: object) -> Json:
+    """Returns a query that always has `sold_from`, which selects the paid orders."""
+    query = {"sold_from": _BEFORE_ALL_SALES if sold_from is None else _time("sold_from", sold_from)}
+    if sold_until is not None:
+        query["sold_until"] = _time("sold_until", sold_until)
+    return query
 
 
 def _member(name: str, value: object, prefix: str) -> object:
@@ -1662,6 +1791,10 @@ def _segment(name: str, value: object) -> str:
 
 def _item_path(item: str) -> str:
     return f"/v1/items/{_segment('item', item)}"
+
+
+def _tenant_path(tenant: str) -> str:
+    return f"/admin/v1/tenants/{_segment('tenant', tenant)}"
 
 
 def _query(parameters: Mapping[str, object]) -> str:
@@ -2385,6 +2518,31 @@ class _BaseClient(ABC):
         """Stops new holds for good, and keeps the sales. Raises `HoldfastError`."""
         return _typed(Item, await self.request("POST", f"{_item_path(item)}/close"))
 
+    async def cancel_item(self, item: str) -> Item:
+        """Calls off an item's sale for good. Raises `HoldfastError`.
+
+        Returns once its unpaid orders are released on every shard. After `outcome-unknown` some may
+        still sell, so repeat the call. Paid ones stay paid, until `return_sales`.
+        """
+        return _typed(Item, await self._complete("POST", f"{_item_path(item)}/cancel"))
+
+    async def return_sales(self, item: str, *, shipped: bool = False) -> list[ItemSale]:
+        """Takes back every sale of a cancelled item, and returns all its sales afterwards.
+
+        Refund each `returned_in_bulk` once, by its `id`. Shipped units stay sold, unless `shipped`
+        writes them off. Each page has the whole timeout. Repeat the call after a `HoldfastError`:
+        no sale comes back twice, and the repeat lists the earlier returns too.
+        """
+        route = f"{_item_path(item)}/returns"
+        call = _Call("POST", route, {"shipped": _flag("shipped", shipped)}, is_repeatable=True)
+        sales: list[ItemSale] = []
+        while True:
+            page = (await self._succeed(call, time.monotonic() + self._timeout)).body
+            sales += [_typed(ItemSale, sale) for sale in page["sales"]]
+            if not page.get("next_cursor"):
+                return sales
+            call = replace(call, path=f"{route}?{_query({'cursor': page['next_cursor']})}")
+
     async def delete_item(
         self, item: str, *, if_match: int | str | None = None, erase_sales: bool = False
     ) -> None:
@@ -2483,6 +2641,45 @@ class _BaseClient(ABC):
         query = _members(unshipped="true", item=item, buyer=buyer)
         return self._list("/v1/holds", "holds", query, _hold)
 
+    def list_sales(
+        self,
+        item: str,
+        *,
+        sold_from: datetime | str | None = None,
+        sold_until: datetime | str | None = None,
+    ) -> AsyncIterator[ItemSale]:
+        """Lists an item's sales, oldest first, filed ones too. Raises `HoldfastError`.
+
+        The times are aware datetimes or RFC 3339 text. The range ends just before `sold_until`.
+        """
+        path = f"{_item_path(item)}/sales"
+        query = _sold_between(sold_from, sold_until)
+        return self._list(path, "sales", query, functools.partial(_typed, ItemSale))
+
+    def list_paid_orders(
+        self,
+        *,
+        item: str | None = None,
+        sold_from: datetime | str | None = None,
+        sold_until: datetime | str | None = None,
+    ) -> AsyncIterator[Hold]:
+        """Lists the paid orders, or those with `item`, like `list_sales`."""
+        query = _members(item=item) | _sold_between(sold_from, sold_until) | {"limit": 100}
+        return self._list("/v1/orders", "orders", query, _hold)
+
+    def sales_report(
+        self, day: date | str, zone: str, *, last_day: date | str | None = None
+    ) -> AsyncIterator[SalesReportRow]:
+        """Sums each item's sales of `day`, or from it to `last_day`. Raises `HoldfastError`.
+
+        The days begin and end by the clocks of `zone`, such as `Europe/Berlin`.
+        """
+        query = {"day": _day("day", day), "zone": _text("zone", zone)}
+        if last_day is not None:
+            query["last_day"] = _day("last_day", last_day)
+        parse = functools.partial(_typed, SalesReportRow)
+        return self._list("/v1/sales-report", "items", query, parse)
+
     def list_movements(self, item: str) -> AsyncIterator[Movement]:
         """Lists the movements of an item's stock, newest first. Raises `HoldfastError`."""
         path = f"{_item_path(item)}/movements"
@@ -2517,6 +2714,28 @@ class _BaseClient(ABC):
             if not page.get("next_cursor"):
                 return
             query["cursor"] = page["next_cursor"]
+
+    async def list_tenants(self) -> list[Tenant]:
+        """Reads every tenant. Needs a token for all tenants. Raises `HoldfastError`."""
+        answer = await self.request("GET", "/admin/v1/tenants")
+        return [_typed(Tenant, tenant) for tenant in answer["tenants"]]
+
+    async def delete_tenant(self, tenant: str, *, erase_sales: bool = False) -> None:
+        """Deletes a tenant with all that it has, and bars its name. Raises `HoldfastError`.
+
+        Units that are held or left to ship need `erase_sales`. After `outcome-unknown`, a repeat
+        continues the deletion.
+        """
+        query = "?erase_sales=true" if _flag("erase_sales", erase_sales) else ""
+        await self._complete("DELETE", _tenant_path(tenant) + query)
+
+    async def free_tenant(self, tenant: str) -> None:
+        """Lets the name of a deleted tenant be used again. Raises `HoldfastError`.
+
+        Wait until no payment callback can come for the old tenant, or its order would be refunded.
+        """
+        call = _Call("POST", f"{_tenant_path(tenant)}/free", is_repeatable=True)
+        await self._succeed(call, time.monotonic() + self._timeout)
 
     async def _read_events(self, query: Json, follow: bool) -> EventPage:
         """Reads one page. With `follow`, it waits for an event, and only a refusal raises."""
@@ -2570,11 +2789,33 @@ class _BaseClient(ABC):
             None if key is None else _check_header("key", key),
             None if if_match is None else _entity_tag(if_match),
         )
-        last, doubt = await self._call(call, time.monotonic() + self._timeout)
+        return await self._succeed(call, time.monotonic() + self._timeout)
+
+    async def _succeed(self, call: _Call, deadline: float) -> Response:
+        """Makes a call whose failure is a `HoldfastError`."""
+        last, doubt = await self._call(call, deadline)
         if last.kind == "ok":
             return Response(last.status, last.body, last.etag, last.replayed)
         reason = "outcome-unknown" if doubt and call.method != "GET" else last.refusal().reason
         raise HoldfastError(reason, last.detail, last.body, last.retry_after_s)
+
+    async def _complete(self, method: str, path: str) -> Json:
+        """Repeats a change while it answers 202. Once it has begun, every failure is unknown."""
+        call = _Call(method, path, is_repeatable=True)
+        deadline = time.monotonic() + self._timeout
+        answer = await self._succeed(call, deadline)
+        while answer.status == 202:
+            if time.monotonic() + _REPEAT_PAUSE_SECONDS >= deadline:
+                raise HoldfastError("outcome-unknown", f"{_UNFINISHED}: the time is over", {})
+            await self._sleep(_REPEAT_PAUSE_SECONDS)
+            try:
+                answer = await self._succeed(call, deadline)
+            except HoldfastError as error:
+                detail = f"{_UNFINISHED}: {error}"
+                raise HoldfastError(
+                    "outcome-unknown", detail, error.problem, error.retry_after_s
+                ) from error
+        return answer.body
 
     async def _change(
         self, hold_id: str, verb: str, body: Json, key: str, again: bool
@@ -2641,7 +2882,7 @@ class _BaseClient(ABC):
         poll = _LONG_POLL.fullmatch(call.path)
         if wait := int(poll[2]) / 1000 if poll else 0:
             call = replace(call, wait_ends=time.monotonic() + wait)
-        idempotent = call.method == "GET" or call.key is not None
+        idempotent = call.method == "GET" or call.key is not None or call.is_repeatable
         sender = self._sender(call, None)
         return await self._retry(call, sender, deadline + wait, idempotent)
 
@@ -3635,11 +3876,16 @@ class Client:
     pause_item = _blocking(_BaseClient.pause_item)
     resume_item = _blocking(_BaseClient.resume_item)
     close_item = _blocking(_BaseClient.close_item)
+    cancel_item = _blocking(_BaseClient.cancel_item)
+    return_sales = _blocking(_BaseClient.return_sales)
     delete_item = _blocking(_BaseClient.delete_item)
     put_section = _blocking(_BaseClient.put_section)
     sections = _blocking(_BaseClient.sections)
     units = _blocking(_BaseClient.units)
     availability = _blocking(_BaseClient.availability)
+    list_tenants = _blocking(_BaseClient.list_tenants)
+    delete_tenant = _blocking(_BaseClient.delete_tenant)
+    free_tenant = _blocking(_BaseClient.free_tenant)
     request = _blocking(_BaseClient.request)
     exchange = _blocking(_BaseClient.exchange)
     list_items = _iterating(_BaseClient.list_items)
@@ -3650,6 +3896,9 @@ class Client:
     find_orders = _iterating(_BaseClient.find_orders)
     orders_to_ship = _iterating(_BaseClient.orders_to_ship)
     list_unshipped = _iterating(_BaseClient.list_unshipped)
+    list_sales = _iterating(_BaseClient.list_sales)
+    list_paid_orders = _iterating(_BaseClient.list_paid_orders)
+    sales_report = _iterating(_BaseClient.sales_report)
     list_movements = _iterating(_BaseClient.list_movements)
     list_adjustments = _iterating(_BaseClient.list_adjustments)
     walk = _iterating(_BaseClient.walk)

@@ -1,8 +1,8 @@
-//! The driver's calls about items, sections, lists and events.
+//! The driver's calls about items, sections, lists, tenants and events.
 
 use holdfast::client::{
     AdjustOptions, Adjusted, CallError, Client, EventQuery, HoldFilter, HoldState, ItemDefinition,
-    Section, StockChange, StockReport, StockRow,
+    Section, SoldBetween, StockChange, StockReport, StockRow,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -12,6 +12,7 @@ use super::{Call, Options, failed};
 /// Makes the call. Returns `None` if it is none of these.
 pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
     let (name, options, until) = (call.name(), &call.options, client.deadline());
+    let sold = SoldBetween { from: options.sold_from, until: options.sold_until };
     Some(match call.call.as_str() {
         "get_item" => typed(client.get_item(name).await),
         "put_item" => {
@@ -21,6 +22,8 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "pause_item" => typed(client.pause_item(name, until).await),
         "resume_item" => typed(client.resume_item(name, until).await),
         "close_item" => typed(client.close_item(name, until).await),
+        "cancel_item" => typed(client.cancel_item(name, until).await),
+        "return_sales" => typed(client.return_sales(name, options.shipped == true).await),
         "delete_item" if options.erase_sales => {
             typed(client.delete_item_and_sales(name, until).await)
         }
@@ -52,6 +55,17 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "adjust_many" => adjust_many(client, call).await,
         "list_movements" => typed(client.list_movements(name).collect().await),
         "movements" => typed(client.movements(name, None).await),
+        "list_sales" => typed(client.list_sales(name, sold).collect().await),
+        "list_paid_orders" => {
+            typed(client.list_paid_orders(options.item.as_deref(), sold).collect().await)
+        }
+        "sales_report" => {
+            let zone = call.value.as_str().expect("a zone");
+            typed(client.sales_report(name, options.last_day.as_deref(), zone).collect().await)
+        }
+        "list_tenants" => typed(client.list_tenants().await),
+        "delete_tenant" => typed(client.delete_tenant(name, options.erase_sales, until).await),
+        "free_tenant" => typed(client.free_tenant(name, until).await),
         "events" => typed(events(client, options).await),
         _ => return None,
     })

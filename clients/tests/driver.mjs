@@ -29,6 +29,8 @@ async function run({ call, target, units, value = units, options = {} }) {
   const given = [target, value].filter((each) => each != null);
   const method = call === "return" ? "returnUnits" : camelCase(call);
   if (ifMatch != null) rest.ifMatch = ifMatch;
+  // `sold_from` stays text, so a range has both forms of a time.
+  if (rest.sold_until) rest.sold_until = new Date(rest.sold_until);
   const result = await client[method](...given, rest);
   if (call === "events") {
     return { events: await collect(result, take), cursor: result.cursor ?? null };

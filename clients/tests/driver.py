@@ -12,11 +12,24 @@ import threading
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, is_dataclass
+from datetime import datetime
 from itertools import groupby, islice
 
-from holdfast import Client, Hold, HoldfastError, Item, Json, MovementPage, Section, Stock
+from holdfast import (
+    Client,
+    Hold,
+    HoldfastError,
+    Item,
+    ItemSale,
+    Json,
+    MovementPage,
+    Section,
+    Stock,
+    Tenant,
+)
 
 OUTCOMES = {"NotSold": "not-sold", "AdjustedTogether": "adjusted"}
+WITHOUT_OUTCOME = Hold | Item | ItemSale | MovementPage | Section | Tenant
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
 settings = {"tenant": job["tenant"], "timeout": timeout, "attempt_timeout": timeout / 3}
@@ -38,6 +51,9 @@ def begin(client, call):
         answer, log = options.get("charge", True), call.setdefault("payments", [])
         options["charge"] = lambda *_: log.append("charge") or answer
         options["refund"] = lambda _: log.append("refund")
+    if "sold_until" in options:
+        # `sold_from` stays text, so a range has both forms of a time.
+        options["sold_until"] = datetime.fromisoformat(options["sold_until"].replace("Z", "+00:00"))
     given = [call[name] for name in ("target", "value") if call.get(name) is not None]
     if "units" in call:
         given = [Stock(**call["target"]), call["units"]]
@@ -45,7 +61,8 @@ def begin(client, call):
         given = [Hold(**call["target"])]
     if call["call"] == "adjust_many":
         given = [[it | {"row": Stock(**it["row"])} if "row" in it else it for it in call["target"]]]
-    return getattr(client, call["call"].replace("return", "return_units"))(*given, **options)
+    method = "return_units" if call["call"] == "return" else call["call"]
+    return getattr(client, method)(*given, **options)
 
 
 def shown(result, source=None):
@@ -55,7 +72,7 @@ def shown(result, source=None):
         return {"events": result, "cursor": source.cursor}
     if isinstance(result, list) and source is None:
         return [shown(each) for each in result]
-    if is_dataclass(result) and not isinstance(result, Hold | Item | MovementPage | Section):
+    if is_dataclass(result) and not isinstance(result, WITHOUT_OUTCOME):
         name = type(result).__name__
         return asdict(result) | {"outcome": OUTCOMES.get(name, name.lower())}
     return result

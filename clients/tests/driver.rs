@@ -9,6 +9,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast::api::Timestamp;
 use holdfast::client::{
     CallError, Client, ClientConfig, Credentials, Problem, ReturnOrder, SoldUnits, StockReport,
     StockRow,
@@ -74,7 +75,8 @@ struct Options {
     erase_sales: bool,
     only_free: bool,
     protect: bool,
-    shipped: Option<u64>,
+    /// The units of a shipment, or the flag of a bulk return.
+    shipped: Value,
     allowance: Option<i64>,
     reason: Option<String>,
     state: Value,
@@ -98,6 +100,9 @@ struct Options {
     charge: Option<bool>,
     /// The callback of a checkout that fails: `charge` or `refund`.
     fails: String,
+    sold_from: Option<Timestamp>,
+    sold_until: Option<Timestamp>,
+    last_day: Option<String>,
 }
 
 impl Options {

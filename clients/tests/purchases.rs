@@ -55,13 +55,13 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
                 done(client.ship_order(&order, until).await)
             }
         }
-        "ship" if options.lines == true => match options.shipped {
+        "ship" if options.lines == true => match options.shipped.as_u64() {
             Some(shipped) => done(client.ship_up_to(name, shipped, until).await),
             None => done(client.ship_all(name, until).await),
         },
         // Only the command line ships a cart without its lines.
         "ship" => {
-            let call = ChangeCall::of_shipment(options.shipped, false);
+            let call = ChangeCall::of_shipment(options.shipped.as_u64(), false);
             done(client.run_change(name, call, until).await.and_then(|it| it.into_reservation()))
         }
         "get_hold" => typed(client.reservation(name).await),
@@ -180,14 +180,21 @@ async fn checkout(client: Client, Call { target, options, .. }: &Call) -> Value 
     });
     let mut result = match task.await.expect("no panic") {
         Ok(CheckoutOutcome::Sold(hold)) => json!({"outcome": "sold", "hold": members(&hold)}),
-        Ok(CheckoutOutcome::NotSold(why)) => {
-            json!({"outcome": "not-sold", "reason": why.reason(), "detail": why.to_string()})
-        }
+        Ok(CheckoutOutcome::NotSold(why)) => not_sold(&why),
         Ok(CheckoutOutcome::Pending(why)) => pending(&why),
         Err(error) => json!({"outcome": "error", "detail": error.to_string()}),
     };
     result["payments"] = payments.try_iter().collect();
     result
+}
+
+fn not_sold(why: &CheckoutCause) -> Value {
+    let mut shown =
+        json!({"outcome": "not-sold", "reason": why.reason(), "detail": why.to_string()});
+    if let CheckoutCause::Failed(CallError::Refused(problem)) = why {
+        shown["problem"] = json!(problem.members);
+    }
+    shown
 }
 
 fn pending(why: &CheckoutCause) -> Value {

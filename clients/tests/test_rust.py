@@ -11,7 +11,8 @@ from test_seats import shop  # noqa: F401
 
 def test_reservation_has_every_member_of_the_document():
     source = (ROOT / "clients/rust/src/client/reservation.rs").read_text()
-    members = set(re.findall(r"pub (\w+):", source)) - {"replayed"}
+    [fields] = re.findall(r"^pub struct Reservation \{$(.*?)^\}", source, re.DOTALL | re.MULTILINE)
+    members = set(re.findall(r"pub (\w+):", fields)) - {"replayed"}
     assert members == OPENAPI["components"]["schemas"]["Hold"]["properties"].keys()
 
 

@@ -21,6 +21,8 @@ SENT = {name: members(schema) for name, schema in SCHEMAS.items()}
 EVENT = SENT["Event"] | (SENT["HoldEvent"] - SENT["Hold"]) | {"revision", "hold", "adjustments"}
 SHARED = {
     **{it: SENT[it] for it in ("Hold", "Item", "Movement", "OrderBook", "Row", "Section")},
+    **{it: SENT[it] for it in ("Cancellation", "ItemSale", "SalesReportRow")},
+    **{it: SENT[it] for it in ("Tenant", "TenantLimits")},
     "Adjustment": SENT["ItemAdjustment"],
     "EventPage": SENT["EventList"],
     "ItemDefinition": SENT["PutItem"],

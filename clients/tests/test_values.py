@@ -6,6 +6,7 @@ values.mjs has the TypeScript client's cases, and tests/cli/client.rs those of t
 import socket
 import subprocess
 from dataclasses import replace
+from datetime import date, datetime
 from math import inf, nan
 
 import pytest
@@ -118,6 +119,17 @@ WRONG = [
         for value in [None, ""]
     ),
     ("get_hold", [""], {}, "hold_id"),
+    *((method, [""], {}, "item") for method in ["cancel_item", "return_sales", "list_sales"]),
+    *((method, [""], {}, "tenant") for method in ["delete_tenant", "free_tenant"]),
+    ("return_sales", ["x"], {"shipped": "no"}, "shipped"),
+    ("delete_tenant", ["t"], {"erase_sales": "no"}, "erase_sales"),
+    *(
+        ("list_paid_orders", [], {name: value}, name)
+        for name in ["sold_from", "sold_until"]
+        for value in [datetime.fromisoformat("2027-01-05T00:00"), date(2027, 1, 5), 0]
+    ),
+    ("sales_report", [datetime.fromisoformat("2027-01-05T00:00+01:00"), "UTC"], {}, "day"),
+    ("sales_report", ["2027-01-05", None], {}, "zone"),
     ("list_holds", [None], {"buyer": "ann"}, "item"),
     *(("put_item", ["x", value], {}, "definition") for value in [None, 5, [("total", 5)]]),
     *(("put_section", ["x", value], {}, "section") for value in ["a", {"rows": []}]),

@@ -103,6 +103,11 @@ const WRONG = [
   ...["getHold", "getItem", "pauseItem", "resumeItem", "closeItem", "deleteItem", "units"].flatMap(
     (method) => [undefined, "", ".."].map((id) => ["item|holdId", method, id]),
   ),
+  ...["cancelItem", "returnSales", "deleteTenant", "freeTenant"].flatMap((method) =>
+    [undefined, "", ".."].map((name) => ["item|tenant", method, name]),
+  ),
+  ["shipped", "returnSales", "x", { shipped: "no" }],
+  ["erase_sales", "deleteTenant", "t", { erase_sales: "no" }],
   ...[undefined, 5, [], new Map()].map((value) => ["definition", "putItem", "x", value]),
   ["limit_per_buyer", "putItem", "x", { limit_per_buyer: NaN }],
   ...["a", { rows: [] }, { section: ".." }].map((it) => ["section", "putSection", "x", it]),
@@ -148,6 +153,14 @@ test("a wrong value rejects before any request", async (t) => {
   await assert.rejects(client.listHolds("x", { status: "sold" }).next(), /status/);
   await assert.rejects(client.listStock({ prefix: "\ud800" }).next(), /prefix/);
   await assert.rejects(client.listStock("mug").next(), /options/);
+  await assert.rejects(client.listSales("").next(), /item/);
+  await assert.rejects(client.listSales("x", { from: new Date() }).next(), /no member "from"/);
+  for (const value of [new Date(NaN), 0, {}]) {
+    await assert.rejects(client.listPaidOrders({ sold_from: value }).next(), /sold_from/);
+    await assert.rejects(client.listPaidOrders({ sold_until: value }).next(), /sold_until/);
+  }
+  await assert.rejects(client.salesReport(new Date(), "UTC").next(), /day/);
+  await assert.rejects(client.salesReport("2027-01-05").next(), /zone/);
   const feeds = { types: ["hold", [], [1]], type: ["hold"], after: [7], follow: [0], signal: [{}] };
   for (const [name, values] of Object.entries(feeds)) {
     for (const value of values) assert.throws(() => client.events({ [name]: value }), RegExp(name));

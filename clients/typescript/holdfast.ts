@@ -92,6 +92,21 @@ export interface Hold {
   undeliverable?: { item: string; quantity: number }[];
   /** This return of a whole order may not have done what the caller meant. */
   warning?: string;
+  /** For a released hold: the cancellation that has ended it. */
+  cancelled?: Cancellation;
+  /** The units that `Client.returnSales` has taken back, if any. */
+  returned_in_bulk?: number;
+  /** In `Client.listPaidOrders`: the time of the sale. */
+  sold_at?: string;
+  /** That time is unknown, so `sold_at` is the time of the placement. */
+  undated?: boolean;
+}
+
+/** The cancelled item that has ended an unpaid hold or order. */
+export interface Cancellation {
+  item: string;
+  /** The index of the requested line that has the item, or a bundle with it. */
+  line?: number;
 }
 
 /**
@@ -282,11 +297,75 @@ export interface Item extends Omit<ItemDefinition, "buckets" | "sold_keep_parts"
   layout?: { home_shard: number; buckets: { id: number; shard: number; region_ordinal: number }[] };
   /** True once bucket 0 takes all new holds of a spread item. */
   collapsed?: boolean;
+  /** True if the item is closed because its sale was called off. */
+  cancelled?: boolean;
   /** Only the answer to a change has the figures of a shelf. */
   on_hand?: number;
   allowance?: number;
   shipped?: number;
   short?: number;
+}
+
+/** The units of one item that a hold, a line or a bundle's part has sold. */
+export interface ItemSale {
+  /** The id of the hold, line or part. */
+  id: string;
+  /** For a line or a part: the id of its order. */
+  order?: string;
+  /** The reference of the order, or of the single hold. */
+  reference?: string;
+  buyer?: string;
+  sold_at: string;
+  /** The time of the sale is unknown, so `sold_at` is that of the placement. */
+  undated: boolean;
+  /** This is a part of a bundle, such as one date of a season ticket. */
+  included: boolean;
+  /** The units that were paid for. */
+  quantity: number;
+  /** The units that are sold now. */
+  sold: number;
+  shipped: number;
+  /** The running total of the units that `Client.returnSales` has taken back. */
+  returned_in_bulk: number;
+}
+
+/** A range of times of sale. Text is RFC 3339. */
+export interface SoldBetween {
+  /** The first time within the range. */
+  sold_from?: string | Date;
+  /** The first time after the range. */
+  sold_until?: string | Date;
+}
+
+/** One item's sales of some days. */
+export interface SalesReportRow {
+  item: string;
+  sold: number;
+  /** The units of `sold` that have come back since. */
+  returned: number;
+  /** The units of `sold` whose time of sale is unknown. They count at their placement. */
+  undated: number;
+}
+
+/** A tenant's limits. `null` means no limit. */
+export interface TenantLimits {
+  calls_per_second: number | null;
+  buyer_attempts_per_minute: number | null;
+  holds: number | null;
+  hide_positions: boolean;
+}
+
+/** A tenant, with the number of its `items` and the units that are held, sold and to ship. */
+export interface Tenant {
+  tenant: string;
+  state: "open" | "deleting" | "deleted";
+  items: number;
+  held: number;
+  sold: number;
+  to_ship: number;
+  limits: TenantLimits;
+  /** In a shop, the holds that one shard remembers. */
+  holds_max?: number;
 }
 
 /** A row of a section. It has either `numbers`, the first and the last, or `names`. */
@@ -329,6 +408,8 @@ export interface HoldfastEvent {
   specversion?: string;
   /** Such as `hold.confirmed`. Ignore the types that you do not know. */
   type: string;
+  /** A node of release 0.1.1 omits it. */
+  tenant?: string;
   /** The item, or the id of an order. */
   subject: string;
   time: string;
@@ -751,6 +832,8 @@ const SLOWED_PAUSE_MS = 1_000;
 const LAST_PAUSE_MS = 250;
 /** The least pause after a reset, a timeout or a failed dial. */
 const SILENT_PAUSE_MS = 50;
+/** The pause before the repeat of a change that has answered 202. */
+const REPEAT_PAUSE_MS = 50;
 /** An attempt waits this share of its time before a probe, and the probe as long for its answer. */
 const PATIENCE_SHARE = 0.3;
 /** A waiting attempt checks this often whether its node has vanished. */
@@ -774,6 +857,7 @@ const ENDED = ["hold-expired", "hold-released", "hold-returned"];
 /** After these refusals, the key's payment may belong to a sale, perhaps one with other terms. */
 const MAY_HAVE_SALE = ["idempotency-key-reused", "hold-confirmed", "hold-expired"];
 const PAY_WITHIN_MS_MAX = 60 * 86_400_000;
+const BEFORE_ALL_SALES = "1970-01-01T00:00:00Z";
 /** Error codes which prove that no request was sent. */
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 /** So does any error of these system calls. */
@@ -783,6 +867,7 @@ const NO_DESCRIPTOR = ["EMFILE", "ENFILE"];
 /** The codes of a failed TLS handshake, before which no request is sent. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_VERIFY_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 const FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway";
+const UNFINISHED = "the change has begun, but is not complete";
 const UNSENT = "not sent: earlier requests of this client are still unanswered";
 const CROWDED = "earlier connections to this node are still being opened";
 const VANISHED = "the node does not answer a probe";
@@ -793,12 +878,12 @@ const PLACEMENT_PATH = /^\/v1\/(?:orders|items\/[^/]+\/holds|holds:batch)$/;
 const HOLDS_BATCH = "/v1/holds:batch";
 const SUBJECT_IN_PATH = /^\/v1\/(?:items|holds)\/([^/?]+)/;
 const STOCK_BATCH = "/v1/adjustments:batch";
-/** Each name is a member that a node has in every success of these routes under /v1/. */
+/** Each name is a member that a node has in every success of these routes, here without /v1/. */
 const MARKS = Object.entries({
   extends_left: "POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+",
-  item: "[A-Z]+ items/[^/]+|POST items/[^/]+/(adjustments|pause|resume|close)",
+  item: "[A-Z]+ items/[^/]+|POST items/[^/]+/(adjustments|pause|resume|close|cancel)",
   state: "(GET|POST) receipts/.+",
-  items: "GET (items|stock)|POST adjustments",
+  items: "GET (items|stock|sales-report)|POST adjustments",
   holds: "GET holds",
   orders: "GET orders",
   events: "GET events",
@@ -808,6 +893,9 @@ const MARKS = Object.entries({
   movements: "GET items/[^/]+/movements",
   sections: "GET items/[^/]+/(sections|units)",
   rows: "(GET|PUT) items/[^/]+/sections/.+",
+  sales: "GET items/[^/]+/sales|POST items/[^/]+/returns",
+  tenants: "GET /admin/v1/tenants",
+  pending_nodes: "DELETE /admin/v1/tenants/[^/]+|POST /admin/v1/tenants/[^/]+/free",
 }).map(([name, routes]) => ({ name, routes: new RegExp(`^(${routes})$`) }));
 const LONG_POLL = /^(\/v1\/events\?(?:.*&)?wait_ms=)(\d{1,5})(&.*|)$/;
 
@@ -1177,6 +1265,17 @@ function checkTimeout(name: string, value: unknown): number {
   return value;
 }
 
+function checkTime(name: string, value: unknown): string {
+  if (typeof value === "string") return value;
+  // `instanceof` would refuse the `Date` of another realm.
+  if (Object.prototype.toString.call(value) !== "[object Date]") {
+    throw new TypeError(wrong(name, "a Date or RFC 3339 text", value));
+  }
+  const time = value as Date;
+  if (Number.isNaN(time.getTime())) throw new RangeError(`${name} is an invalid Date`);
+  return time.toISOString();
+}
+
 function checkObject(name: string, value: unknown): Json {
   // JSON shows a `Map`, a `Set` or a promise as `{}`.
   if (Object.prototype.toString.call(value) === "[object Object]") return value as Json;
@@ -1444,6 +1543,15 @@ function itemPath(item: string, rest = ""): string {
   return `/v1/items/${segment("item", item)}${rest}`;
 }
 
+function tenantPath(tenant: string, rest: string): string {
+  return `/admin/v1/tenants/${segment("tenant", tenant)}${rest}`;
+}
+
+/** Returns the query of a deletion. */
+function erasureQuery(given: Json): string {
+  return changedFlags(given, { erase_sales: false }).erase_sales ? "?erase_sales=true" : "";
+}
+
 function queryOf(parameters: Json): string {
   const pairs = Object.entries(parameters).map(([name, value]) => {
     const text = checkId(name, value);
@@ -1456,6 +1564,13 @@ function queryOf(parameters: Json): string {
 /** Returns checked copies of the options of a list, which are all texts. */
 function filters(options: unknown, names: readonly string[]): Json {
   return members(rejectUnknown("options", options, names), names);
+}
+
+/** Returns a filter that always has `sold_from`, which selects the paid orders. */
+function soldBetween({ sold_from, sold_until }: Json): Json {
+  const filter: Json = { sold_from: checkTime("sold_from", sold_from ?? BEFORE_ALL_SALES) };
+  if (sold_until != null) filter.sold_until = checkTime("sold_until", sold_until);
+  return filter;
 }
 
 function eventFilter({ item, types }: Json): Json {
@@ -2569,13 +2684,40 @@ export class Client {
     return this.#configure("POST", itemPath(item, "/close"));
   }
 
+  /**
+   * Calls off an item's sale for good. Resolves once its unpaid orders are released on every shard.
+   * After `outcome-unknown` some may still sell, so repeat the call. Paid ones stay paid, until
+   * `returnSales`.
+   */
+  async cancelItem(item: string): Promise<Item> {
+    return this.#complete("POST", itemPath(item, "/cancel"));
+  }
+
+  /**
+   * Takes back every sale of a cancelled item, and gives all its sales afterwards. Refund each
+   * `returned_in_bulk` once, by its `id`. Shipped units stay sold, unless `shipped` writes them
+   * off. Each page has the whole `timeoutMs`. Repeat the call after any error: no sale comes back
+   * twice, and the repeat lists the earlier returns too.
+   */
+  async returnSales(item: string, options: { shipped?: boolean } = {}): Promise<ItemSale[]> {
+    const body = changedFlags(rejectUnknown("options", options, ["shipped"]), { shipped: false });
+    const sales: ItemSale[] = [];
+    let query = "";
+    do {
+      const page = await this.#configure<Json>("POST", itemPath(item, `/returns${query}`), body);
+      sales.push(...(page.sales as ItemSale[]));
+      query = page.next_cursor ? `?${queryOf({ cursor: page.next_cursor })}` : "";
+    } while (query);
+    return sales;
+  }
+
   /** Deletes an item that has no open holds, with its sales. Unshipped ones need `erase_sales`. */
   async deleteItem(
     item: string,
     options: Conditional & { erase_sales?: boolean } = {},
   ): Promise<void> {
     const given = rejectUnknown("options", options, ["ifMatch", "erase_sales"]);
-    const query = changedFlags(given, { erase_sales: false }).erase_sales ? "?erase_sales=true" : "";
+    const query = erasureQuery(given);
     const conditional = "ifMatch" in given ? { ifMatch: given.ifMatch } : {};
     await this.#configure("DELETE", itemPath(item) + query, undefined, conditional);
   }
@@ -2597,6 +2739,49 @@ export class Client {
     const attempts = await this.#call({ method, path, body, ifMatch, repeatable });
     if (attempts.last.kind === "ok") return attempts.last.body as T;
     throw failure(method, attempts);
+  }
+
+  /** Repeats a change while it answers 202. Once it has begun, every failure is unknown. */
+  async #complete<T>(method: string, path: string): Promise<T> {
+    const call = { method, path, repeatable: true };
+    const deadline = this.#deadline();
+    const first = await this.#call(call, deadline);
+    let { last } = first;
+    if (last.kind !== "ok") throw failure(method, first);
+    while (last.status === 202) {
+      if (performance.now() + REPEAT_PAUSE_MS >= deadline) {
+        throw new HoldfastError("outcome-unknown", `${UNFINISHED}: the time is over`, {});
+      }
+      await sleep(REPEAT_PAUSE_MS);
+      ({ last } = await this.#call(call, deadline));
+      if (last.kind !== "ok") {
+        const detail = `${UNFINISHED}: ${last.detail}`;
+        throw new HoldfastError("outcome-unknown", detail, last.body, last.retryAfterS);
+      }
+    }
+    return last.body as T;
+  }
+
+  /** Reads every tenant. Like the next two calls, it needs a token for all tenants. */
+  async listTenants(): Promise<Tenant[]> {
+    return (await this.request("GET", "/admin/v1/tenants")).tenants as Tenant[];
+  }
+
+  /**
+   * Deletes a tenant with all that it has, and bars its name. Units that are held or left to ship
+   * need `erase_sales`. After `outcome-unknown`, a repeat continues the deletion.
+   */
+  async deleteTenant(tenant: string, options: { erase_sales?: boolean } = {}): Promise<void> {
+    const query = erasureQuery(rejectUnknown("options", options, ["erase_sales"]));
+    await this.#complete("DELETE", tenantPath(tenant, query));
+  }
+
+  /**
+   * Lets the name of a deleted tenant be used again. Wait until no payment callback can come for
+   * the old tenant, or its order would be refunded.
+   */
+  async freeTenant(tenant: string): Promise<void> {
+    await this.#configure("POST", tenantPath(tenant, "/free"));
   }
 
   /** Reads an item's seating plan. */
@@ -2666,6 +2851,33 @@ export class Client {
   async *listUnshipped(options: { item?: string; buyer?: string } = {}): AsyncGenerator<Hold> {
     const filter = filters(options, ["item", "buyer"]);
     yield* this.#list<Hold>("/v1/holds", "holds", { unshipped: "true", ...filter });
+  }
+
+  /** Lists an item's sales, oldest first, filed ones too. */
+  async *listSales(item: string, options: SoldBetween = {}): AsyncGenerator<ItemSale> {
+    const range = soldBetween(rejectUnknown("options", options, ["sold_from", "sold_until"]));
+    yield* this.#list<ItemSale>(itemPath(item, "/sales"), "sales", range);
+  }
+
+  /** Lists the paid orders, or those with `item`, oldest first, filed ones too. */
+  async *listPaidOrders(options: SoldBetween & { item?: string } = {}): AsyncGenerator<Hold> {
+    const given = rejectUnknown("options", options, ["item", "sold_from", "sold_until"]);
+    const filter = { ...members(given, ["item"]), ...soldBetween(given) };
+    yield* this.#list<Hold>("/v1/orders", "orders", { ...filter, limit: 100 });
+  }
+
+  /**
+   * Sums each item's sales of `day`, such as `2027-01-05`, or from it to `last_day`. The days begin
+   * and end by the clocks of `zone`, such as `Europe/Berlin`.
+   */
+  async *salesReport(
+    day: string,
+    zone: string,
+    options: { last_day?: string } = {},
+  ): AsyncGenerator<SalesReportRow> {
+    const first = { day: checkText("day", day), zone: checkText("zone", zone) };
+    const days = { ...first, ...filters(options, ["last_day"]) };
+    yield* this.#list<SalesReportRow>("/v1/sales-report", "items", days);
   }
 
   /** Lists the movements of an item's stock, newest first. */
