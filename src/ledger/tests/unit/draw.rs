@@ -138,3 +138,14 @@ fn item_created_again_has_another_commitment_and_no_value() {
     let again = seen(&shard.ledger);
     assert!(matches!(again, (0, None, _)) && again.2 != commitment, "{again:?}");
 }
+
+#[test]
+fn cancelled_item_admits_nobody_from_its_draw() {
+    let mut shard = drawn();
+    shard.one(9, set_mark(0, NUMBER_RANGE));
+    let admitted = shard.hold(9, place("ann", "k", 1));
+    shard.one(9, cancel_item(name()));
+    assert_eq!(shard.one(9, place("bob", "k", 1)), Answer::Refused(Refusal::ItemClosed));
+    let answer = shard.one(9, confirm(admitted.id, "pay", None, false));
+    assert!(matches!(answer, Answer::Refused(Refusal::HoldReleased { .. })), "{answer:?}");
+}

@@ -24,6 +24,7 @@ mod gate;
 mod homes;
 #[path = "../../../../tests/kit/ledger/mod.rs"]
 mod kit;
+mod latest_events;
 mod link_model;
 mod links;
 mod long_lists;
@@ -43,6 +44,7 @@ mod shelf;
 #[path = "../../../../tests/kit/spread_shop.rs"]
 mod spread_shop;
 mod stock;
+mod tenant_removal;
 mod twins;
 mod version_6;
 mod version_7;
@@ -177,6 +179,36 @@ fn confirm(hold: HoldId, key: &str, quantity: Option<u64>, reacquire: bool) -> C
 
 fn release(hold: HoldId, key: &str) -> Command {
     Command::Release(Release { hold, tenant: "t".into(), key: key.into(), reason: None })
+}
+
+fn cancel_item(name: ItemName) -> Command {
+    Command::CancelItem(CancelItem { name })
+}
+
+fn return_cancelled(hold: HoldId, takes_shipped: bool) -> Command {
+    Command::ReturnCancelled(ReturnCancelled { hold, tenant: "t".into(), takes_shipped })
+}
+
+/// Returns the commands with which a shard's leader ends the holds of its cancelled items.
+fn calls_of_leader(ledger: &Ledger) -> Vec<Command> {
+    let mut calls = Vec::new();
+    for duty in ledger.next_duties(DutyCursor::default(), 99).0 {
+        let Duty::CallOff { bucket, .. } = duty else { continue };
+        let mut first = 0;
+        while let Some((slot, more)) = ledger.calls_to_end(bucket, first, 99) {
+            calls.extend(more.into_iter().map(Command::CallOff));
+            first = slot + 1;
+        }
+    }
+    calls
+}
+
+/// Returns the cancelled item and the line that the refusal of a released hold names.
+#[track_caller]
+fn called_off_by(refusal: Refusal) -> (String, Option<u8>) {
+    let Refusal::HoldReleased { hold } = refusal else { panic!("{refusal:?}") };
+    let cause = hold.called_off().expect("a cancellation has released it");
+    (cause.item.clone(), cause.line)
 }
 
 /// The ledger of shard 0, with reads of the item [`name`].

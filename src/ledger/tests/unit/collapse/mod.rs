@@ -2,7 +2,10 @@
 //!
 //! `orders.rs` has carts and orders, `stock.rs` the stock and the settings, and `counts.rs` the
 //! shelf. `model.rs` tries every sequence of a few calls, and `shelf_model.rs` random counts.
+//! `cancellation.rs` calls off spread items, collapsed or not.
 
+#[cfg(test)]
+mod cancellation;
 #[cfg(test)]
 mod counts;
 #[cfg(test)]

@@ -11,7 +11,7 @@ type Door = fn(&mut OrderShop, &str) -> Vec<Command>;
 /// The result in each of [`MODES`]: a refusal, or whether the item gave further units.
 type Results = [&'static str; MODES.len()];
 
-const MODES: [(&str, Stop); 7] = [
+const MODES: [(&str, Stop); 8] = [
     ("open", |_, _| {}),
     ("paused", |shop, it| shop.set_mode(it, Mode::Paused)),
     ("closed", |shop, it| shop.set_mode(it, Mode::Closed)),
@@ -22,16 +22,23 @@ const MODES: [(&str, Stop); 7] = [
         shop.ledger.corrupt_for_test(&named(it), 1);
         kit::apply(&mut shop.ledger, shop.now, Vec::new());
     }),
+    ("cancelled", OrderShop::cancel_item),
 ];
 
-const BUYS: Results = ["takes", "paused", "closed", "not open", "not open", "region", "broken"];
-const KEEPS: Results = ["keeps", "paused", "keeps", "keeps", "keeps", "keeps", "broken"];
-const PAYS: Results = ["keeps", "keeps", "keeps", "keeps", "keeps", "keeps", "broken"];
+const BUYS: Results =
+    ["takes", "paused", "closed", "not open", "not open", "region", "broken", "closed"];
+/// An expired hold or order takes its units again.
+const RENEWS: Results =
+    ["takes", "paused", "closed", "not open", "not open", "region", "broken", "called off"];
+const KEEPS: Results = ["keeps", "paused", "keeps", "keeps", "keeps", "keeps", "broken", "closed"];
+const PAYS: Results =
+    ["keeps", "keeps", "keeps", "keeps", "keeps", "keeps", "broken", "called off"];
 /// A held line never refuses its order's decision, which may have been made on another shard.
-const FOLLOWS: Results = ["keeps"; MODES.len()];
-const SKIPS: Results = ["takes", "keeps", "keeps", "keeps", "keeps", "keeps", "keeps"];
+const FOLLOWS: Results =
+    ["keeps", "keeps", "keeps", "keeps", "keeps", "keeps", "keeps", "called off"];
+const SKIPS: Results = ["takes", "keeps", "keeps", "keeps", "keeps", "keeps", "keeps", "keeps"];
 const RECORDS: Results =
-    ["no pause", "takes", "closed", "no pause", "no pause", "no pause", "broken"];
+    ["no pause", "takes", "closed", "no pause", "no pause", "no pause", "broken", "takes"];
 
 /// Counted units, seats, and two bundles. The modes reach `pass` through its part `a`.
 const ALL: &[&str] = &["a", "hall", "kit", "pass"];
@@ -42,7 +49,7 @@ const DOORS: &[(&str, Results, &[&str], Door)] = &[
     ("hold", BUYS, SINGLE, |s, it| vec![s.single("ann", it, false)]),
     ("batch of holds", BUYS, SINGLE, |s, it| BUYERS.map(|by| s.single(by, it, false)).into()),
     ("hold that may wait", BUYS, COUNTED, wait),
-    ("late confirm of a hold", BUYS, SINGLE, |s, it| vec![pay(&lapsed(s, it, held))]),
+    ("late confirm of a hold", RENEWS, SINGLE, |s, it| vec![pay(&lapsed(s, it, held))]),
     ("larger replacement", BUYS, COUNTED, |s, it| vec![replace(&held(s, it), "a*2")]),
     ("late replacement", BUYS, COUNTED, |s, it| vec![replace(&lapsed(s, it, held), it)]),
     ("larger exchange of a hold", BUYS, COUNTED, |s, _| exchange_hold(s, "a*2")),
@@ -51,9 +58,9 @@ const DOORS: &[(&str, Results, &[&str], Door)] = &[
     ("order", BUYS, ALL, |s, it| vec![basket(s, "ann", it).whole()]),
     ("batch of orders", BUYS, ALL, |s, it| BUYERS.map(|by| basket(s, by, it).whole()).into()),
     ("line from another shard", BUYS, SINGLE, line_by_steps),
-    ("late confirm of an order", BUYS, ALL, |s, it| vec![pay(&lapsed(s, it, ordered))]),
-    ("renewal", BUYS, ALL, |s, it| repeat(s, it, 500, |it| it.reacquire = true)),
-    ("late start of a payment", BUYS, ALL, |s, it| repeat(s, it, 500, begin_payment)),
+    ("late confirm of an order", RENEWS, ALL, |s, it| vec![pay(&lapsed(s, it, ordered))]),
+    ("renewal", RENEWS, ALL, |s, it| repeat(s, it, 500, |it| it.reacquire = true)),
+    ("late start of a payment", RENEWS, ALL, |s, it| repeat(s, it, 500, begin_payment)),
     ("edit that adds", BUYS, ALL, |s, it| edit(ordered(s, "c"), s, it)),
     ("late edit", BUYS, ALL, |s, it| edit(lapsed(s, it, ordered), s, it)),
     ("exchange", BUYS, ALL, |s, it| exchange(s, "b", it)),
@@ -119,6 +126,11 @@ fn pass_through(door: Door, goods: &str, stop: Stop) -> String {
         assert_eq!(known, answers[0], "the gate answers as the entry does");
     }
     match (&answers[0], taken(&shop, item).cmp(&before)) {
+        (Answer::Refused(Refusal::HoldReleased { hold }), _)
+            if hold.called_off().is_some() && taken(&shop, item) == 0 =>
+        {
+            "called off".to_owned()
+        }
         (Answer::Refused(refusal), Ordering::Equal) => cause(refusal),
         (Answer::Refused(_), _) | (_, Ordering::Less) => format!("{answers:?}"),
         (_, Ordering::Equal) => "keeps".to_owned(),

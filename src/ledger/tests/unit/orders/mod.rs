@@ -1,6 +1,10 @@
 //! Orders and joint adjustments. `orders/model.rs` has random ones.
 
 #[cfg(test)]
+mod bulk_returns;
+#[cfg(test)]
+mod cancellation;
+#[cfg(test)]
 mod changes;
 #[cfg(test)]
 mod choices;
@@ -10,6 +14,8 @@ pub(super) mod cover;
 mod distant;
 #[cfg(test)]
 mod doors;
+#[cfg(test)]
+mod erased_tenant;
 #[cfg(test)]
 mod filing;
 #[cfg(test)]
@@ -26,6 +32,8 @@ mod restored;
 mod rows;
 #[cfg(test)]
 mod rule_changes;
+#[cfg(test)]
+mod sale_times;
 #[cfg(test)]
 mod shipping;
 #[cfg(test)]

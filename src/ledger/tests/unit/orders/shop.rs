@@ -154,6 +154,12 @@ impl OrderShop {
         self.send(Command::SetMode(SetMode { name: named(item), mode }));
     }
 
+    #[track_caller]
+    pub(super) fn cancel_item(&mut self, item: &str) {
+        let answer = self.send(cancel_item(named(item)));
+        assert!(matches!(answer, Answer::Item { .. }), "{answer:?}");
+    }
+
     /// Lets time pass. From now on, the start of an entry sweeps up to `sweep_max` holds.
     pub(super) fn wait(&mut self, ms: u64, sweep_max: u32) {
         (self.now, self.ledger.context.settings.sweep_max) = (self.now + ms, sweep_max);

@@ -7,6 +7,7 @@ use super::*;
 use crate::holds::bucket::Bucket;
 use crate::holds::collapse::ReferredHold;
 use crate::holds::hold::replace::Predecessor;
+use crate::shop::cancellation::{CalledOff, ReturnedInBulk};
 use crate::tests::orders::cover::check_cover;
 
 impl Twins {
@@ -230,6 +231,16 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("an erased copy", item(|it| it.record.retired && it.record.home.is_none())),
         ("adjustments", item(|it| it.record.layout.len() == 1 && !it.adjustments.is_empty())),
         ("a paused item", item(|it| it.record.mode == Mode::Paused)),
+        ("holds of a cancelled item", duty(|it| matches!(it, Duty::CallOff { .. }))),
+        (
+            "a called-off hold",
+            bucket(&|it| it.records().any(|(_, it)| it.parts.has::<CalledOff>())),
+        ),
+        (
+            "a return in bulk",
+            bucket(&|it| it.records().any(|(_, it)| it.parts.has::<ReturnedInBulk>())),
+        ),
+        ("a tenant's removal", ledger.access().removals().next().is_some()),
         ("a broken invariant", ledger.figures().invariant_broken > 0),
         ("held seats", bucket(&|it| it.hall.is_some() && it.stock.held() > 0)),
         ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold() > 0)),

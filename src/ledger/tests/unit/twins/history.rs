@@ -150,6 +150,9 @@ impl Market {
         if self.is_sixth && self.chance(25) {
             self.grow();
         }
+        if step >= STEPS * 4 / 5 && self.chance(3) {
+            self.wind_down();
+        }
         match roll {
             0..24 => self.place(goods, &item),
             24..40 => self.change_hold(),
@@ -335,7 +338,7 @@ impl Market {
     }
 
     /// Extends, releases, returns or, from 5 on, confirms a hold.
-    fn operate_on(&mut self, shard: ShardId, view: &HoldView, roll: u64) {
+    pub(super) fn operate_on(&mut self, shard: ShardId, view: &HoldView, roll: u64) {
         let (hold, tenant) = (view.id, view.name.tenant.clone());
         let (key, quantity) = (operation_key(view, self.below(3)), self.chance(4).then_some(1));
         let reacquire = self.chance(2);

@@ -8,10 +8,12 @@
 //! | `twins/history.rs` | random buyers and operators |
 //! | `twins/warehouse.rs` | shipments, counts and write-offs |
 //! | `twins/bundles.rs` | the buyers of a bundle |
+//! | `twins/cancellations.rs` | cancelled items, their bulk returns, and deleted tenants |
 //! | `twins/local_regions.rs` | the operator of an item with local regions |
 //! | `twins/growth.rs` | new limits, and a link to another cluster |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/movements.rs` | the sums of each entry's movements |
+//! | `twins/latest.rs` | the summary of each entry's events |
 //! | `twins/old_sales.rs` | a history of its own, around the end of the retention of sales |
 //! | `twins/regrouped.rs` | the same history through two regroups |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
@@ -20,11 +22,15 @@
 #[cfg(test)]
 mod bundles;
 #[cfg(test)]
+mod cancellations;
+#[cfg(test)]
 mod fields;
 #[cfg(test)]
 mod growth;
 #[cfg(test)]
 mod history;
+#[cfg(test)]
+mod latest;
 #[cfg(test)]
 mod leaders;
 #[cfg(test)]
@@ -124,6 +130,7 @@ impl Twins {
         });
         assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.batch);
         movements::assert_explained(&sums, &running.1, &self.running);
+        latest::assert_summarised(index, &running.1);
         let is_noted = self.running.last_change() == Some(index);
         assert!(is_noted || running.1.is_empty(), "events without a change: {:?}", entry.batch);
         self.agree("timers", |it| (it.next_due(), it.next_turn()));

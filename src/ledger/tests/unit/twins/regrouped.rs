@@ -19,7 +19,8 @@ impl Market {
             .map(|(_, hold)| ledgers().find_map(|it| it.hold_view(&hold.id, &hold.name.tenant)));
         let retries = past.iter().filter(|it| it.scope().is_keyed()).map(|command| {
             ledgers().find_map(|it| match it.precheck(command) {
-                Precheck::Answer(Answer::Hold { hold, .. }) => Some(hold),
+                // A cart's shard may hear of a cancellation through the regroup.
+                Precheck::Answer(Answer::Hold { hold, .. }) if !self.is_doomed(&hold) => Some(hold),
                 _ => None,
             })
         });
