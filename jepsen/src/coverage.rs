@@ -9,6 +9,7 @@ use crate::profile::{Minimums, Profile};
 use crate::verdict::Minimum;
 use crate::workload::Workload;
 use crate::workload::orders::features::{OrderFeature, OrderSupport};
+use crate::workload::orders::has_other_orders;
 
 /// The failed attempts that show a tool to be unusable. A single one may be bad timing.
 const FAILED_ATTEMPTS: u64 = 2;
@@ -68,10 +69,15 @@ impl Coverage {
         let changes = fewest.filter(|_| has_changes).map(|got| {
             Minimum::at_least("checks of each law of changes", wanted.stock_checks, got)
         });
+        let cancellations = self.workloads.contains(&Workload::Cancel).then(|| {
+            let got = report.cancellations;
+            Minimum::at_least("items cancelled among the faults", wanted.cancellations, got)
+        });
         let minimums = offers
             .into_iter()
             .chain(checks)
             .chain(changes)
+            .chain(cancellations)
             .chain(self.spread_minimums(report, wanted))
             .chain(self.old_order_minimums(history, report, wanted))
             .chain(self.order_minimums(history, wanted));
@@ -118,7 +124,7 @@ impl Coverage {
         let runs = self.workloads.contains(&Workload::Orders);
         let due = OrderFeature::NAMED.into_iter().filter(|it| runs && self.orders.has(it.0));
         let minimum = |(feature, name): (OrderFeature, _)| {
-            let events = history.events.iter().filter(|it| !Workload::OldOrders.owns(&it.value));
+            let events = history.events.iter().filter(|it| !has_other_orders(&it.value));
             let uses = events.filter(|event| feature.is_shown_by(event));
             Minimum::at_least(name, wanted.order_uses, uses.count() as u64)
         };

@@ -1,5 +1,5 @@
 //! The final phase: voids unsettled keys, waits for the floors, buys the rest of the spread items,
-//! then reads every item from its leader and each replica.
+//! ends the cancellations, then reads every item from its leader and each replica.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
 use crate::workload::old_orders::OldOrders;
-use crate::workload::{Workload, floors, orders, read_request, spread};
+use crate::workload::{Workload, cancel, floors, on_item, orders, read_request, spread};
 
 /// Attempts per read or void.
 const TRIES: u32 = 12;
@@ -66,14 +66,18 @@ async fn settle_and_read(
     set_activity("buying the rest of the spread items");
     let unsold = Box::pin(sell_out(worker, items)).await;
     settle(worker, context).await;
+    set_activity("returning the sales of the cancelled items");
+    for show in items.iter().filter(|item| cancel::is_show(item)) {
+        Box::pin(call_off(worker, show)).await;
+    }
     set_activity("waiting for the last carts to end");
     await_carts(worker, items).await;
     note(&context.recorder);
     for shop in shops(items) {
         Box::pin(list_orders(worker, shop)).await;
     }
-    // Only a cluster with the list of orders to ship gets such an item.
-    if items.iter().any(|item| item.ships.is_some()) {
+    // Only in a cluster with the list of orders to ship does a shop get such an item.
+    if items.iter().any(|item| Workload::Orders.owns(item) && item.ships.is_some()) {
         Box::pin(read_pages(worker, Action::OrdersToShip, orders::page_to_ship(100, None))).await;
     }
     for (at, item) in items.iter().enumerate() {
@@ -112,6 +116,18 @@ async fn sell_out(worker: &mut Worker, items: &[Value]) -> Option<String> {
     None
 }
 
+/// Completes an item's cancellation and its bulk return. The checker reports one that is left.
+async fn call_off(worker: &mut Worker, show: &Value) {
+    for _ in 0..TRIES {
+        if worker.call(Action::Cancel, on_item(show)).await.value.status == Some(200) {
+            let first_page = Value { page_size: Some(100), ..on_item(show) };
+            Box::pin(read_pages(worker, Action::ReturnSales, first_page)).await;
+            return;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
 /// Waits until carts and orders hold no units and owe no returns. The checker reports a line that
 /// outlasts the wait.
 async fn await_carts(worker: &mut Worker, items: &[Value]) {
@@ -124,7 +140,7 @@ async fn await_carts(worker: &mut Worker, items: &[Value]) {
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
-    for item in items.iter().filter(|it| Workload::Carts.owns(it) || Workload::Orders.owns(it)) {
+    for item in items.iter().filter(|it| Workload::Carts.owns(it) || has_orders(it)) {
         while began.elapsed() < CARTS_TIMEOUT
             && worker.call(Action::Stock, read_request(item, "linearizable")).await.value.held
                 != Some(0)
@@ -132,16 +148,20 @@ async fn await_carts(worker: &mut Worker, items: &[Value]) {
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
-    for bundle in items.iter().filter(|item| item.includes.is_some()) {
+    for bundle in items.iter().filter(|it| Workload::Bundles.owns(it) && it.includes.is_some()) {
         while began.elapsed() < CARTS_TIMEOUT && !is_at_rest(worker, bundle).await {
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// Returns one item of each shop.
+fn has_orders(item: &Value) -> bool {
+    Workload::Orders.owns(item) || Workload::Cancel.owns(item)
+}
+
+/// Returns one item of each shop, and of each generation of the workload `cancel`.
 fn shops(items: &[Value]) -> Vec<&Value> {
-    let items = items.iter().filter(|item| Workload::Orders.owns(item));
+    let items = items.iter().filter(|item| has_orders(item));
     BTreeMap::from_iter(items.map(|item| (&item.buyer, item))).into_values().collect()
 }
 
@@ -154,12 +174,12 @@ async fn list_orders(worker: &mut Worker, item: &Value) -> Option<Vec<HoldRow>> 
     Some(rows)
 }
 
-/// Follows a list of orders to its end.
+/// Follows pages to their end, and returns the orders on them.
 async fn read_pages(worker: &mut Worker, action: Action, mut input: Value) -> Option<Vec<HoldRow>> {
     let mut orders = Vec::new();
     loop {
         let page = read(worker, action, &input).await?;
-        orders.extend(page.rows?);
+        orders.extend(page.rows.into_iter().flatten());
         input.cursor = page.note;
         if input.cursor.is_none() {
             return Some(orders);

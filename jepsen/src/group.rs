@@ -128,6 +128,11 @@ impl ClientGroup {
         (state.generation, state.used == 1)
     }
 
+    /// Returns how many turns the current item has served.
+    pub(crate) fn turns(&self) -> u64 {
+        self.state().used
+    }
+
     /// Shares a hold with the other clients.
     pub(crate) fn share_hold(&self, item: &Value, hold: SharedHold) {
         let mut state = self.state();

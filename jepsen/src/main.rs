@@ -140,6 +140,10 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
         }
         profile.groups.retain(|(workload, _)| *workload != Workload::OldOrders);
     }
+    // An older build may know no cancellations.
+    if run.binary.len() > 1 && run.workloads.is_empty() {
+        profile.groups.retain(|(workload, _)| *workload != Workload::Cancel);
+    }
     if !profile.groups.iter().any(|(workload, _)| workload.runs_on(profile.shards)) {
         return Err("the named workloads need several shards; raise --shards".to_owned());
     }

@@ -32,6 +32,8 @@ pub(crate) struct Minimums {
     pub(crate) spread_checks: u64,
     /// Items that are collapsed between two grants, if the workload `collapse` runs.
     pub(crate) collapses: u64,
+    /// Items that are cancelled before the last fault ends, if the workload `cancel` runs.
+    pub(crate) cancellations: u64,
     /// Successful uses of each feature of orders that the cluster has.
     pub(crate) order_uses: u64,
     /// Rows that are filed, and rows that are recalled, during faults, if `old-orders` runs.
@@ -82,6 +84,7 @@ const MINIMUMS: Minimums = Minimums {
     stock_checks: 20,
     spread_checks: 10,
     collapses: 1,
+    cancellations: 1,
     order_uses: 1,
     moved_rows: 5,
     unresolved_per_million: 1_000,
@@ -126,6 +129,7 @@ pub(crate) fn all() -> Vec<Profile> {
             stock_checks: 1,
             spread_checks: 1,
             collapses: 0,
+            cancellations: 0,
             order_uses: 0,
             moved_rows: 0,
             ..MINIMUMS
@@ -149,6 +153,7 @@ pub(crate) fn all() -> Vec<Profile> {
             majority_checks: 200,
             spread_checks: 50,
             collapses: 10,
+            cancellations: 10,
             order_uses: 10,
             moved_rows: 50,
             ..MINIMUMS

@@ -39,6 +39,8 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) has_chains: bool,
     /// Whether it has `ships: false`.
     pub(crate) never_ships: bool,
+    /// Whether only orders buy it.
+    pub(crate) has_orders: bool,
     /// The shop that sells it by orders.
     pub(crate) shop: Option<&'a str>,
     /// The parts of a bundle.
@@ -57,7 +59,7 @@ pub(crate) struct ItemHistory<'a> {
 impl ItemHistory<'_> {
     /// Returns whether its holds may begin and end without a request that names them.
     pub(crate) fn has_lines(&self) -> bool {
-        self.has_carts || self.shop.is_some()
+        self.has_carts || self.has_orders
     }
 
     /// Returns whether the sequential model of one counter covers the item.
@@ -138,6 +140,7 @@ impl<'a> HistoryIndex<'a> {
         item.has_shelf = Workload::Warehouse.owns(input);
         item.has_chains = Workload::Chains.owns(input);
         item.includes = input.includes.as_deref().unwrap_or_default();
+        item.has_orders = Workload::Orders.owns(input) || Workload::Cancel.owns(input);
         item.shop = input.buyer.as_deref().filter(|_| Workload::Orders.owns(input));
         item.never_ships = input.ships == Some(false);
         item.limit = input.limit;

@@ -19,7 +19,7 @@ fn ids_by_key<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<(&'a str, &'a str), BT
         for observation in observations {
             let Some(item) = indexed.item_of.get(id) else { continue };
             // A renewal gives an order's key new lines.
-            let has_own_key = indexed.items[item].shop.is_none();
+            let has_own_key = !indexed.items[item].has_orders;
             if let Some(key) = observation.row.reference.as_deref().filter(|_| has_own_key) {
                 ids.entry((item, key)).or_default().insert(id);
             }

@@ -4,6 +4,7 @@
 //! second ignores them and searches each item's operations for a linearization.
 
 pub(crate) mod bundles;
+mod cancel;
 mod carts;
 mod chains;
 mod freshness;
@@ -103,6 +104,8 @@ pub(crate) struct Report {
     pub(crate) offers: u64,
     /// The spread items that were collapsed between two of their grants.
     pub(crate) collapses: u64,
+    /// The cancellations that were complete before the last fault ended.
+    pub(crate) cancellations: u64,
     /// One entry for each round of faults that left a healthy majority.
     pub(crate) sales_gaps: Vec<majority::SalesGap>,
 }
@@ -157,6 +160,7 @@ pub(crate) fn judge(history: &History) -> Report {
     orders::check(&indexed, &mut report);
     spread::check(&indexed, &mut report);
     old_orders::check(&indexed, &mut report);
+    cancel::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);

@@ -51,7 +51,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
 }
 
 /// Returns whether the cluster has judged a request, and did not ask for a retry.
-fn is_decided(op: &Op<'_>) -> bool {
+pub(super) fn is_decided(op: &Op<'_>) -> bool {
     op.output().and_then(|it| it.status).is_some_and(|status| status < 500 && status != 429)
 }
 
@@ -67,7 +67,7 @@ fn takes_all(op: &Op<'_>) -> bool {
     op.f() == Action::Return && op.input().quantity.is_none()
 }
 
-fn rows_of(op: Op<'_>) -> impl Iterator<Item = &HoldRow> {
+pub(super) fn rows_of(op: Op<'_>) -> impl Iterator<Item = &HoldRow> {
     op.output().into_iter().flat_map(|it| it.row.iter().chain(it.rows.iter().flatten()))
 }
 

@@ -92,6 +92,10 @@ properties! {
     OldKeyNeverBuys: "an old order's key gets its verdict and buys nothing";
     OldUnitReturnsOnce: "each return or change of an old order acts once";
     OldStockAddsUp: "filing and recalling change no item's figures";
+    CancelledSellsNothing: "once an item is cancelled, no unpaid order with it sells";
+    PaidOrderStaysPaid: "a cancellation releases no paid order, and its repeat succeeds";
+    SaleReturnsOnce: "a bulk return lists every sale, and takes it back once";
+    OtherItemsSellOn: "beside a cancelled item, others sell on and stay sold";
     ShardPausesAlone: "a shard pauses only its own tenants and buckets";
     HealthyMajoritySells: "each node of a healthy majority sells on every shard every 10 s";
     SlowVoterCatchesUp: "a voter catches up over 2 Mbit/s within 30 s";
@@ -171,7 +175,7 @@ impl Property {
     ];
 
     /// The properties of stock keeping, each with the only workload that exercises it.
-    pub(crate) const OF_WORKLOADS: [(Property, Workload); 15] = [
+    pub(crate) const OF_WORKLOADS: [(Property, Workload); 19] = [
         (Property::ShippedNeverFalls, Workload::Warehouse),
         (Property::GrantsFitTheShelf, Workload::Warehouse),
         (Property::CountIsExact, Workload::Warehouse),
@@ -187,6 +191,10 @@ impl Property {
         (Property::OneVerdictPerKey, Workload::Orders),
         (Property::OrdersConserveUnits, Workload::Orders),
         (Property::StoppedGrantsNoLine, Workload::Orders),
+        (Property::CancelledSellsNothing, Workload::Cancel),
+        (Property::PaidOrderStaysPaid, Workload::Cancel),
+        (Property::SaleReturnsOnce, Workload::Cancel),
+        (Property::OtherItemsSellOn, Workload::Cancel),
     ];
 
     /// Returns the name used in verdicts.

@@ -156,6 +156,8 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::Resume
         | Action::Close
         | Action::Collapse
+        | Action::Cancel
+        | Action::ReturnSales
         | Action::Move
         | Action::Machine
         | Action::Note => return None,
@@ -267,6 +269,8 @@ impl<'a> FinalState<'a> {
             | Action::Resume
             | Action::Close
             | Action::Collapse
+            | Action::Cancel
+            | Action::ReturnSales
             | Action::Move
             | Action::Machine
             | Action::Note => false,

@@ -16,7 +16,9 @@ use serde::{Deserialize, Serialize};
 #[cfg(test)]
 pub(crate) use self::layout::BucketRow;
 pub(crate) use self::layout::{LayoutRow, RegionRow};
-pub(crate) use self::rows::{HoldFacts, HoldRow, LineRow};
+#[cfg(test)]
+pub(crate) use self::rows::CancelCause;
+pub(crate) use self::rows::{HoldFacts, HoldRow, LineRow, SaleRow};
 
 /// One millisecond in the history's unit, ns.
 pub(crate) const MS: u64 = 1_000_000;
@@ -76,6 +78,10 @@ pub(crate) enum Action {
     Close,
     /// Collapses a spread item to one bucket.
     Collapse,
+    /// Cancels an item.
+    Cancel,
+    /// Returns one page of a cancelled item's sales.
+    ReturnSales,
     /// Moves stock between two buckets.
     Move,
     /// Reads an item's layout.
@@ -157,6 +163,8 @@ impl Action {
             | Action::Resume
             | Action::Close
             | Action::Collapse
+            | Action::Cancel
+            | Action::ReturnSales
             | Action::SetRetention
             | Action::Move => true,
             Action::Layout
@@ -346,6 +354,7 @@ value! {
     /// The hold in the response.
     row: HoldRow;
     rows: Vec<HoldRow>;
+    sales: Vec<SaleRow>;
     layout: Box<LayoutRow>;
     /// Numbers an item's waits for rest. The last reading of each wait is judged.
     rest_round: u8;
@@ -498,9 +507,9 @@ impl<'a> Op<'a> {
     }
 
     /// Returns whether this attempt certainly appended a change. Voids, deletions and mode changes
-    /// may instead repeat or join an earlier attempt, and ships, counts, collapses and records may
-    /// change nothing. A creation has no key, so only its 201 rules out a repeat. A protected
-    /// delivery takes several entries, and a retry may only wait for them.
+    /// may instead repeat or join an earlier attempt, and ships, counts, collapses, records and the
+    /// calls of a cancellation may change nothing. A creation has no key, so only its 201 rules out
+    /// a repeat. A protected delivery takes several entries, and a retry may only wait for them.
     pub(crate) fn is_fresh_change(&self) -> bool {
         let replayed = self.output().is_some_and(|output| {
             output.replayed == Some(true)
@@ -515,6 +524,8 @@ impl<'a> Op<'a> {
             Action::Ship
                 | Action::Count
                 | Action::Collapse
+                | Action::Cancel
+                | Action::ReturnSales
                 | Action::RecordSale
                 | Action::RecordRefund
         );

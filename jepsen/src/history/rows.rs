@@ -70,6 +70,26 @@ pub(crate) struct HoldFacts {
     /// The number of the change that has appended a line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) change: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cancelled: Option<CancelCause>,
+}
+
+/// The cancelled item that has released an order, and the requested line that has it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CancelCause {
+    pub(crate) item: String,
+    pub(crate) line: Option<usize>,
+}
+
+/// A line or a part of a paid order, as a page of a bulk return shows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SaleRow {
+    pub(crate) id: String,
+    /// The placing key of its order.
+    pub(crate) reference: String,
+    pub(crate) quantity: u64,
+    pub(crate) sold: u64,
+    pub(crate) returned_in_bulk: u64,
 }
 
 /// A line as its cart shows it.

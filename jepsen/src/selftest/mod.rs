@@ -1,6 +1,7 @@
 //! Tests of the checkers: they must accept histories that are valid by construction, and each
 //! property must reject the mutations that break it.
 
+mod cancel;
 mod changes;
 mod collapse;
 mod coverage;
@@ -59,6 +60,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             local_regions::history(),
             collapse::history(),
             old_orders::history(),
+            cancel::history(),
             shedding::history(),
         ]
         .map(|history| (seed, history))
@@ -176,6 +178,10 @@ mutation_tests! {
     old_key_without_its_verdict_is_found OldKeyNeverBuys;
     second_return_of_an_old_unit_is_found OldUnitReturnsOnce;
     wrong_stock_of_old_orders_is_found OldStockAddsUp;
+    sale_of_a_cancelled_item_is_found CancelledSellsNothing;
+    paid_order_that_a_cancellation_ends_is_found PaidOrderStaysPaid;
+    missed_or_second_bulk_return_is_found SaleReturnsOnce;
+    cancellation_that_hits_another_item_is_found OtherItemsSellOn;
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
     healthy_node_without_sales_is_found HealthyMajoritySells;
     voter_that_stays_behind_is_found SlowVoterCatchesUp;

@@ -82,9 +82,10 @@ fn route(action: Action, input: &Value) -> Request {
             if_match: input.revision,
             ..Request::default()
         },
-        Action::Pause | Action::Resume | Action::Close | Action::Collapse => {
+        Action::Pause | Action::Resume | Action::Close | Action::Collapse | Action::Cancel => {
             post(format!("/v1/items/{}/{}", item(), action.name()), None, json!({}))
         }
+        Action::ReturnSales => orders::bulk_return(&format!("/v1/items/{}/returns", item()), input),
         Action::Move => {
             let body = json!({"from": input.from, "to": input.to, "quantity": input.quantity});
             post(format!("/v1/items/{}/transfers", item()), Some(key()), body)
@@ -386,7 +387,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         }
         Action::Delete => value.number = Some(number("number")?),
         Action::Move => value.sent = Some(number("sent")?),
-        Action::Pause | Action::Resume | Action::Close | Action::Collapse => {
+        Action::Pause | Action::Resume | Action::Close | Action::Collapse | Action::Cancel => {
             value.revision = Some(number("revision")?)
         }
         Action::Relayout | Action::Layout => {
@@ -414,6 +415,10 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
                 value.allowance = body["allowance"].as_i64();
                 value.short = body["short"].as_u64();
             }
+        }
+        Action::ReturnSales => {
+            value.sales = Some(Vec::deserialize(&body["sales"]).map_err(|it| it.to_string())?);
+            value.note = body["next_cursor"].as_str().map(str::to_owned);
         }
         Action::Limits => {
             let shards = body["shards"].as_array().ok_or("no shards")?;

@@ -74,6 +74,12 @@ pub(super) fn list_to_ship(input: &Value) -> Request {
     page(&format!("/v1/orders?unshipped=true&limit={limit}"), input)
 }
 
+/// Returns one page of a cancelled item's sales.
+pub(super) fn bulk_return(path: &str, input: &Value) -> Request {
+    let limit = input.page_size.expect("has a page size");
+    post(page(&format!("{path}?limit={limit}"), input).path, None, json!({}))
+}
+
 fn page(path: &str, input: &Value) -> Request {
     let cursor = input.cursor.as_deref().map(|cursor| format!("cursor={}&", encode(cursor)));
     let cursor = cursor.unwrap_or_default();

@@ -4,6 +4,7 @@
 
 mod batches;
 mod bundles;
+pub(crate) mod cancel;
 mod carts;
 mod chains;
 mod collapse;
@@ -55,10 +56,11 @@ pub(crate) enum Workload {
     Orders,
     OldOrders,
     Collapse,
+    Cancel,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 21] = [
+    pub(crate) const ALL: [Workload; 22] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -80,6 +82,7 @@ impl Workload {
         Workload::Orders,
         Workload::OldOrders,
         Workload::Collapse,
+        Workload::Cancel,
     ];
 
     /// The workloads whose items all have several buckets. The sequential model covers none.
@@ -109,6 +112,7 @@ impl Workload {
             Workload::Orders => "orders",
             Workload::OldOrders => "old-orders",
             Workload::Collapse => "collapse",
+            Workload::Cancel => "cancel",
         }
     }
 
@@ -141,6 +145,7 @@ impl Workload {
             }
             Workload::OldOrders => "in a shop: old orders are filed, read and recalled",
             Workload::Collapse => "a spread item with a limit is collapsed while it sells out",
+            Workload::Cancel => "an item is cancelled while it sells, and its sales are returned",
         }
     }
 
@@ -155,6 +160,7 @@ impl Workload {
             | Workload::Waiting => 3,
             Workload::Orders => orders::CHECKOUT_CLIENTS + orders::CHANGE_CLIENTS,
             Workload::OldOrders => old_orders::CLIENTS,
+            Workload::Cancel => cancel::CLIENTS,
             Workload::ReCreate => 1,
             Workload::Batches
             | Workload::Buckets
@@ -191,6 +197,8 @@ impl Workload {
             carts::companions(item)
         } else if self == Workload::Orders {
             orders::warehouses(item)
+        } else if self == Workload::Cancel {
+            cancel::companions(item)
         } else {
             bundles::parts(item)
         }
@@ -203,7 +211,7 @@ impl Workload {
                 generation
             }
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
-            Workload::Orders | Workload::OldOrders => generation / 8,
+            Workload::Orders | Workload::OldOrders | Workload::Cancel => generation / 8,
             Workload::Collapse => generation / 12,
             Workload::Buckets | Workload::Regions | Workload::ReLayout => generation / 6,
             Workload::LastUnit
@@ -253,6 +261,7 @@ impl Workload {
             Workload::Regions => spread::with_regions(plain, 1 + generation % 2),
             Workload::ReLayout => spread::with_regions(plain, 1),
             Workload::Collapse => collapse::definition(plain, generation),
+            Workload::Cancel => cancel::definition(plain),
         }
     }
 
@@ -290,6 +299,7 @@ impl Workload {
             Workload::Regions => Box::pin(spread::regions_turn(group, worker, item)).await,
             Workload::ReLayout => Box::pin(spread::relayout_turn(group, worker, item)).await,
             Workload::Collapse => Box::pin(collapse::turn(group, worker, item)).await,
+            Workload::Cancel => Box::pin(cancel::turn(group, worker, item, client)).await,
         }
     }
 }

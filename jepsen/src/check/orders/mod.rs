@@ -20,8 +20,7 @@ use super::Report;
 use super::carts::was_sold;
 use super::index::{HistoryIndex, ItemHistory};
 use crate::history::{Action, HoldRow, Op, Value};
-use crate::workload::Workload;
-use crate::workload::orders::{second_buyer, shop_of};
+use crate::workload::orders::{has_other_orders, second_buyer, shop_of};
 
 /// The operations and the final state of one shop.
 #[derive(Default)]
@@ -48,7 +47,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
             shops.entry(shop).or_default().add_item(name, item);
         }
     }
-    let is_of_shop = |input: &Value| input.is_order() && !Workload::OldOrders.owns(input);
+    let is_of_shop = |input: &Value| input.is_order() && !has_other_orders(input);
     for op in indexed.ops.iter().filter(|op| is_of_shop(op.input())) {
         let shop = shops.entry(shop_of(buyer_of_call(*op))).or_default();
         shop.add_op(*op, indexed.final_from);

@@ -15,7 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
-use super::{changes, collapse, floors, orders, regions, stock_keeping};
+use super::{cancel, changes, collapse, floors, orders, regions, stock_keeping};
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -104,6 +104,10 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OldKeyNeverBuys => super::old_orders::KEY_MUTATIONS.to_vec(),
         Property::OldUnitReturnsOnce => super::old_orders::RETURN_MUTATIONS.to_vec(),
         Property::OldStockAddsUp => super::old_orders::STOCK_MUTATIONS.to_vec(),
+        Property::CancelledSellsNothing => cancel::UNPAID_MUTATIONS.to_vec(),
+        Property::PaidOrderStaysPaid => cancel::VERDICT_MUTATIONS.to_vec(),
+        Property::SaleReturnsOnce => cancel::RETURN_MUTATIONS.to_vec(),
+        Property::OtherItemsSellOn => cancel::OTHER_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::HealthyMajoritySells => super::majority::SALE_MUTATIONS.to_vec(),
         Property::SlowVoterCatchesUp => super::majority::CATCH_UP_MUTATIONS.to_vec(),

@@ -60,6 +60,11 @@ pub(crate) fn shop_of(buyer: &str) -> &str {
     buyer.trim_suffix(SIGNED_IN)
 }
 
+/// Returns whether a call belongs to another workload that places orders.
+pub(crate) fn has_other_orders(call: &Value) -> bool {
+    Workload::OldOrders.owns(call) || Workload::Cancel.owns(call)
+}
+
 /// Returns the definitions of all items of a shop. The first item comes last.
 pub(crate) fn items(group: &ClientGroup, first: Value) -> Vec<Value> {
     if group.number == CHANGE_GROUP {
