@@ -31,6 +31,25 @@ fn sheet_gives_its_seats_and_a_gap_separates_neighbours() {
 }
 
 #[test]
+fn dry_run_shows_the_runs_of_neighbours_and_adds_no_seat() {
+    // The item need not exist.
+    let planned = apply(&shop(), SHEET, &["--dry-run"], 0);
+    let url = empty_hall();
+    assert_eq!(apply(&url, SHEET, &["--dry-run"], 0), planned);
+    assert_eq!(run(&url, "item get hall", 0)["total"], 0);
+    let sections = planned["sections"].as_array().expect("a list").iter();
+    let rows = sections.flat_map(|section| section["rows"].as_array().expect("a list"));
+    let runs = Vec::from_iter(rows.map(|row| json!([row["row"], row["numbers"]])));
+    let expected = json!([["A", [12, 13]], ["A", [21, 21]], ["B", [1, 1]], ["1", [1, 2]]]);
+    assert_eq!(json!(runs), expected);
+    apply(&url, format!("{SHEET}Stalls;A;13;rear"), &["--dry-run"], 2);
+
+    // Its output is a hall file for the same seats.
+    assert_eq!(apply(&url, &planned, &[], 0), apply(&empty_hall(), SHEET, &[], 0));
+    assert_eq!(run(&url, "item get hall", 0)["total"], 6);
+}
+
+#[test]
 fn other_headers_map_with_a_flag() {
     let url = empty_hall();
     let sheet = SHEET.replace("Block;Row;Seat", "Sektor;Reihe;Platz");

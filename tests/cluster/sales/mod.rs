@@ -1,5 +1,7 @@
-//! `holdfast sales export` against real nodes. The slow cases are in `drills/sales.rs`.
+//! `holdfast sales export` and `sales report` against real nodes. The slow cases are in
+//! `drills/sales.rs`.
 
+mod by_time;
 mod directory;
 mod rows;
 
