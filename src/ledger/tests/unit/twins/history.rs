@@ -204,6 +204,12 @@ impl Market {
             _ => Command::DefineSpread(DefineSpread { define, shards }),
         };
         let answer = self.at_home(goods, command);
+        // A step of the calendar may have passed the opening of a draw.
+        if let Answer::Refused(Refusal::Invalid { field, .. }) = &answer
+            && field == "sale.opens_at"
+        {
+            return;
+        }
         let Answer::Item { item, .. } = answer else { panic!("{goods:?}: {answer:?}") };
         self.configure_copies(&item);
         self.distribute(&item);
