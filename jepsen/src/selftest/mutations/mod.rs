@@ -58,6 +58,17 @@ const OVERSELL_MUTATIONS: &[Mutation] = &[
     ("more is held than there is, and released", oversold_for_a_moment),
 ];
 
+const TIME_MUTATIONS: &[Mutation] = &[
+    ("a placement comes from the future", time_back),
+    ("time leaps by a minute with a clock", time_leaps),
+];
+
+const REMOVAL_MUTATIONS: &[Mutation] = &[
+    ("it never said so", removed_silent),
+    ("it answered a client", removed_answers),
+    ("it told a client what it knew", removed_refuses),
+];
+
 const OF_KEPT_FLOORS: [&[Mutation]; 3] =
     [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS, floors::FLOOR_MUTATIONS];
 const OF_REFUSALS: [&[Mutation]; 2] = [REFUSAL_MUTATIONS, super::shedding::SHED_MUTATIONS];
@@ -136,10 +147,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OneLeaderPerIndex => vec![("another node led there", two_leaders)],
         Property::LeadersInOrder => vec![("a later leader came first", leaders_back)],
         Property::RealTimeOrder => vec![("an answer rests on the past", from_the_past)],
-        Property::LedgerTime => vec![
-            ("a placement comes from the future", time_back),
-            ("time leaps by a minute with a clock", time_leaps),
-        ],
+        Property::LedgerTime => TIME_MUTATIONS.to_vec(),
         Property::Replay => {
             vec![("a read forgets sales", forgets), ("sold out beside stock", false_sold_out)]
         }
@@ -157,11 +165,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
             vec![("a node lists one more", lists_more), ("a node lists nobody", lists_nobody)]
         }
         Property::DrainedLeadsNothing => DRAIN_MUTATIONS.to_vec(),
-        Property::RemovedServesNothing => vec![
-            ("it never said so", removed_silent),
-            ("it answered a client", removed_answers),
-            ("it told a client what it knew", removed_refuses),
-        ],
+        Property::RemovedServesNothing => REMOVAL_MUTATIONS.to_vec(),
         Property::FreshReads => vec![("a read misses the newest hold", units::misses_one_hold)],
         Property::StoppedSellsNothing => super::verbs::STOP_MUTATIONS.to_vec(),
         Property::MovesOnce => super::verbs::MOVE_MUTATIONS.to_vec(),
