@@ -18,7 +18,7 @@ pub(crate) async fn find_item(client: &Client, item: &str) -> Result<Option<Item
 }
 
 /// Reads an availability or a row of stock.
-pub(super) fn decode_stock(body: &Value) -> Result<StockRow, CallError> {
+pub(crate) fn decode_stock(body: &Value) -> Result<StockRow, CallError> {
     decode(&with_known_state::<SaleState>(body))
 }
 

@@ -51,7 +51,7 @@ pub(crate) struct BulkReturnArgs {
     /// Take back shipped units too, and write them off. Without it they stay sold.
     #[arg(long)]
     shipped: bool,
-    /// List the sales that would come back, and change nothing.
+    /// List the sales that would come back, with their `returned_in_bulk`, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask. A script needs this.
@@ -114,6 +114,8 @@ struct BulkReturn {
     list: ListPrinter,
     sales: usize,
     units: u64,
+    /// The sales that are parts of bundles.
+    parts: usize,
     /// The shipped units that stay sold.
     kept: u64,
 }
@@ -126,6 +128,7 @@ impl BulkReturn {
         }
         self.sales += 1;
         self.units += returned;
+        self.parts += usize::from(sale["included"] == true);
         self.list.push(sale)
     }
 }
@@ -133,7 +136,7 @@ impl BulkReturn {
 impl BulkReturnArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let list = ListPrinter::new(console, self.format.delimiter(console)?, COLUMNS);
-        let mut done = BulkReturn { list, sales: 0, units: 0, kept: 0 };
+        let mut done = BulkReturn { list, sales: 0, units: 0, parts: 0, kept: 0 };
         let item = shell_quote(&self.item);
         if client.get(&item_path(&self.item, "")).await?.body["cancelled"] != true {
             return Err(CliError::Broken(format!(
@@ -151,7 +154,7 @@ impl BulkReturnArgs {
                 console.message("stopped. Run the command again: no sale comes back twice");
             })?;
         }
-        let BulkReturn { list, sales, units, kept } = done;
+        let BulkReturn { list, sales, units, parts, kept } = done;
         let members =
             [("dry_run", json!(self.dry_run)), ("units", json!(units)), ("kept", json!(kept))];
         list.print("sales", &Map::from_iter(members.map(|(name, it)| (name.to_owned(), it))))?;
@@ -161,6 +164,13 @@ impl BulkReturnArgs {
         } else {
             format!("returned: {sum}, in this run and earlier ones. Refund each `id` once")
         });
+        if parts > 0 {
+            console.message(&format!(
+                "note: {} with this item as a part will stay sold, and on the list to ship. Pack \
+                 and refund each without that part",
+                counted(parts, "bundle")
+            ));
+        }
         if kept == 0 {
             return Ok(());
         }
@@ -173,9 +183,12 @@ impl BulkReturnArgs {
 
     async fn foresee(&self, client: &Client, done: &mut BulkReturn) -> Result<(), CliError> {
         for_each_listed(client, &sales_path(&self.item), async |sale| {
-            let SaleOutline { sold, shipped, .. } = decode(sale)?;
+            let SaleOutline { sold, shipped, returned_in_bulk, .. } = decode(sale)?;
             let kept = if self.shipped { 0 } else { shipped };
-            done.add(sale, sold.saturating_sub(kept), kept)
+            let units = sold.saturating_sub(kept);
+            let mut after = sale.clone();
+            after["returned_in_bulk"] = json!(returned_in_bulk + units);
+            done.add(&after, units, kept)
         })
         .await
     }

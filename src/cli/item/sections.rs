@@ -17,6 +17,7 @@ use unicode_normalization::UnicodeNormalization;
 
 use super::findings::{AcceptedFindings, FindingKind};
 use super::lookalikes::skeleton;
+use super::outline::read_stock;
 use super::sheet::seats::SeatColumns;
 use super::sheet::{print_note, stop_for_findings};
 use crate::CliError;
@@ -118,6 +119,10 @@ impl SectionsArgs {
             }
         }
         let sections: Vec<Value> = decode(&plan?.body["sections"])?;
+        if self.dry_run && sections.is_empty() && read_stock(client, &self.item).await?.total > 0 {
+            let cause = "the item has counted units. Sections need a new item with a total of 0";
+            return Err(CliError::Broken(cause.to_owned()));
+        }
         let named = |live: Value| decode(&live).map(|it: Section| (it.section, live));
         Ok(sections.into_iter().map(named).collect::<Result<_, _>>()?)
     }

@@ -30,7 +30,11 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     }
     let mut items = list_in(&list).to_vec();
     for item in &mut items {
-        let ItemInfo { includes, sold_retention_ms, limit_period_ms, .. } = decode_item(item)?;
+        let ItemInfo { includes, sold_retention_ms, limit_period_ms, cancelled, .. } =
+            decode_item(item)?;
+        if cancelled {
+            item["state"] = "cancelled".into();
+        }
         if !includes.is_empty() {
             item["includes"] = json!(spelled(&includes));
         }

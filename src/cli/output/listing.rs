@@ -61,10 +61,12 @@ impl ListPrinter {
         if self.console.is_json() {
             return Ok(self.lines.push(&row.to_string())?);
         }
-        let cells = Vec::from_iter(self.columns.iter().map(|column| match &row[column] {
-            Value::Bool(is_set) => if *is_set { "yes" } else { "" }.to_owned(),
-            other => cell(other),
-        }));
+        let text = |column: &&str| match row[column].as_bool() {
+            Some(true) => "yes".to_owned(),
+            Some(false) => String::new(),
+            None => cell(&row[column]),
+        };
+        let cells = Vec::from_iter(self.columns.iter().map(text));
         self.is_used.iter_mut().zip(&cells).for_each(|(is_used, it)| *is_used |= !it.is_empty());
         Ok(self.table.push(&cells)?)
     }
@@ -74,7 +76,10 @@ impl ListPrinter {
         let console = self.console;
         if let Some(delimiter) = self.delimiter {
             console.line(&csv_header(self.columns.iter().copied(), delimiter));
-            return self.lines.lines()?.try_for_each(|line| Ok(console.line(&line?)));
+            for line in self.lines.lines()? {
+                console.line(&line?);
+            }
+            return Ok(());
         }
         if console.is_json() {
             console.part_of_line(&format!("{{\"{list}\":["));

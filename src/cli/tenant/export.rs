@@ -12,14 +12,17 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::api::{LIST_LIMIT_MAX, Timestamp};
-use holdfast_client::{CallError, Client, PAGE_ORDERS_MAX, path_segment};
+use holdfast_client::{CallError, Client, ItemInfo, PAGE_ORDERS_MAX, StockRow, path_segment};
 use holdfast_server::clock::WallClock;
 use holdfast_server::whole_file::write_whole;
 use serde_json::{Value, json};
 
 use crate::item::concurrency;
+use crate::item::outline::{ListedName, decode_item, decode_stock};
+use crate::output::format::counted;
 use crate::output::{list_in, progress, table};
 use crate::request::{for_each_listed, for_each_page, item_path};
+use crate::response::decode;
 use crate::{CliError, GlobalArgs};
 
 /// The names of the files, without `.jsonl`.
@@ -106,10 +109,19 @@ impl TenantExportArgs {
 
 /// A tenant whose log positions are hidden may not read its webhooks.
 fn unless_hidden(error: CliError) -> Result<(), CliError> {
-    match error {
-        CliError::Refused(problem) if problem.reason_code() == Some("positions") => Ok(()),
-        other => Err(other),
-    }
+    let is_hidden =
+        matches!(&error, CliError::Refused(why) if why.reason_code() == Some("positions"));
+    if is_hidden { Ok(()) } else { Err(error) }
+}
+
+/// A hall or a spread item refuses the lists that it cannot have.
+fn unless_inapplicable(error: CliError) -> Result<(), CliError> {
+    let CliError::Refused(why) = &error else { return Err(error) };
+    if matches!(&*why.slug, "validation" | "units-are-named") { Ok(()) } else { Err(error) }
+}
+
+fn list_path(item: &str, list: &str) -> String {
+    item_path(item, &format!("/{list}?limit={LIST_LIMIT_MAX}"))
 }
 
 fn create_files(dir: &Path) -> Result<BTreeMap<&'static str, ExportFile>, CliError> {
@@ -129,36 +141,65 @@ fn create_files(dir: &Path) -> Result<BTreeMap<&'static str, ExportFile>, CliErr
 }
 
 impl TenantExport {
+    /// Three lists say which items have more than their rules, so an idle item costs no call.
     async fn write_items(&self) -> Result<(), CliError> {
-        let spinner = progress::spinner("exporting the items");
-        let at_once = concurrency(&self.client).await;
-        let mut done = 0;
-        let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
-        for_each_page(&self.client, &path, async |page| {
-            let items = stream::iter(list_in(page)).map(Ok);
-            items.try_for_each_concurrent(at_once, |item| self.write_item(item)).await?;
-            done += list_in(page).len();
-            spinner.set_message(format!("exported {done} items"));
-            Ok(())
+        self.for_each("items", "/v1/items?", async |item| self.write_rules(item).await).await?;
+        self.for_each("stock", "/v1/stock?", async |row| self.write_stock(row).await).await?;
+        let ever_sold = "/v1/sales-report?day=1970-01-01&last_day=9000-01-01&zone=UTC&";
+        self.for_each("sales", ever_sold, async |row| {
+            let ListedName { item } = decode(row)?;
+            self.copy_list("sales", &list_path(&item, "sales"), Some(&item)).await
         })
-        .await?;
-        let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}");
-        self.copy_list("stock", &path, None).await
+        .await
     }
 
-    async fn write_item(&self, definition: &Value) -> Result<(), CliError> {
+    /// Visits the entries of each page of a list concurrently.
+    async fn for_each(
+        &self,
+        what: &str,
+        list: &str,
+        visit: impl AsyncFn(&Value) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
+        let spinner = progress::spinner(format!("exporting the {what}"));
+        let at_once = concurrency(&self.client).await;
+        let mut done = 0;
+        for_each_page(&self.client, &format!("{list}limit={LIST_LIMIT_MAX}"), async |page| {
+            let entries = stream::iter(list_in(page)).map(Ok);
+            entries.try_for_each_concurrent(at_once, |entry| visit(entry)).await?;
+            done += list_in(page).len();
+            spinner.set_message(format!("exporting the {what}: {}", counted(done, "item")));
+            Ok(())
+        })
+        .await
+        .map(drop)
+    }
+
+    async fn write_rules(&self, definition: &Value) -> Result<(), CliError> {
         self.write("items", definition)?;
-        let name = definition["item"].as_str().unwrap_or_default();
-        let item = Some(name);
-        let list = |tail| item_path(name, &format!("/{tail}?limit={LIST_LIMIT_MAX}"));
-        self.copy_list("sales", &list("sales"), item).await?;
-        self.copy_list("adjustments", &list("adjustments"), item).await?;
-        let holds = format!("/v1/holds?limit={LIST_LIMIT_MAX}&item={}", path_segment(name));
-        self.copy_list("holds", &holds, item).await?;
-        self.copy_part("halls", name, "sections").await?;
-        self.copy_part("links", name, "links").await?;
-        if !definition["draw"].is_null() {
-            self.write("draws", &of_item(self.read(name, "draw").await?, item))?;
+        let ItemInfo { item, revision, draw, .. } = decode_item(definition)?;
+        if draw.is_some() {
+            self.write("draws", &of_item(self.read(&item, "draw").await?, Some(&item)))?;
+        }
+        // Every adjustment and every transfer over a link raises the revision.
+        if revision > 1 {
+            let adjustments = list_path(&item, "adjustments");
+            let copied = self.copy_list("adjustments", &adjustments, Some(&item)).await;
+            copied.or_else(unless_inapplicable)?;
+            self.copy_part("links", &item, "links").await.or_else(unless_inapplicable)?;
+        }
+        Ok(())
+    }
+
+    async fn write_stock(&self, row: &Value) -> Result<(), CliError> {
+        self.write("stock", row)?;
+        let StockRow { item, named_units, held, sold, waiting_holds, .. } = decode_stock(row)?;
+        if named_units {
+            self.copy_part("halls", &item, "sections").await?;
+        }
+        let list = format!("/v1/holds?limit={LIST_LIMIT_MAX}&item={}", path_segment(&item));
+        let counts = [("waiting", waiting_holds.unwrap_or(0)), ("held", held), ("sold", sold)];
+        for (state, _) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            self.copy_list("holds", &format!("{list}&state={state}"), Some(&item)).await?;
         }
         Ok(())
     }
@@ -178,12 +219,9 @@ impl TenantExport {
         for_each_listed(&self.client, path, write).await
     }
 
-    /// Writes an item's resource, unless its list of the same name is empty, or cannot exist.
+    /// Writes an item's resource, unless its list of the same name is empty.
     async fn copy_part(&self, file: &str, item: &str, part: &str) -> Result<(), CliError> {
-        let body = match self.read(item, part).await {
-            Err(CallError::Refused(problem)) if problem.slug == "validation" => return Ok(()),
-            read => read?,
-        };
+        let body = self.read(item, part).await?;
         if list_in(&body[part]).is_empty() {
             return Ok(());
         }

@@ -24,7 +24,7 @@ impl Handler for CallOff {
         validate::item_name(call.item.borrowed())?;
         let hold = ledger.hold(&call.hold, &call.item.tenant)?;
         // An expired hold may have a substitute, which only its own calls take into account.
-        if !hold.record.is_unpaid() || !hold.record.status.is_live() {
+        if !hold.record.is_unpaid() || !hold.record.status_at(ledger.now().0).is_live() {
             return answer_now(Answer::Noted);
         }
         Ok((hold.address(), CalledOff::of(&hold.record, &call.item.item, call.line)))

@@ -55,8 +55,9 @@ impl Handler for RemoveTenant {
         Ok((position, removal))
     }
 
-    fn apply(_: &Self, (position, removal): Self::Plan, ledger: &mut Ledger) -> Answer {
-        if removal.stage == TenantStage::Deleted {
+    fn apply(remove: &Self, (position, removal): Self::Plan, ledger: &mut Ledger) -> Answer {
+        // A call that was under way at the deletion may have added some since.
+        if matches!(remove.step, TenantStep::Delete | TenantStep::Free(_)) {
             ledger.end_rights_of(&removal.tenant);
         }
         let Ledger { access, context, .. } = ledger;

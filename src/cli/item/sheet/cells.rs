@@ -74,7 +74,7 @@ pub(super) fn trim(cell: &str) -> &str {
     text.strip_circumfix(opening, '"').unwrap_or(text)
 }
 
-fn is_sum_label(text: &str) -> bool {
+pub(super) fn is_sum_label(text: &str) -> bool {
     SUM_LABELS.iter().any(|label| text.trim_end_matches(':').eq_ignore_ascii_case(label))
 }
 

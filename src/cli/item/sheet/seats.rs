@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::cells::{excerpt, is_digits};
+use super::cells::{excerpt, is_digits, is_sum_label};
 use super::header::SheetHeader;
 use super::mapping::ColumnFlag;
 use super::table::{TableRow, read_rows};
@@ -91,9 +91,19 @@ impl SeatColumns {
 /// Reads at least one seat, and none twice.
 fn read_seats(header: &SheetHeader<'_>, notes: &mut Notes) -> Result<Vec<Seat>, Vec<SheetError>> {
     let mut first_rows = HashMap::new();
+    let mut has_rows = HashMap::new();
     let seats = read_rows(header, notes, |row, errors| {
         let seat = Seat::of(row).map_err(|error| errors.push(error)).ok()?;
-        let id = [&seat.section, &seat.row, &seat.name].map(String::clone);
+        // `01` and `1` are one seat.
+        let name = seat.number.map_or_else(|| seat.name.clone(), |number| number.to_string());
+        let id = [seat.section.clone(), seat.row.clone(), name];
+        if *has_rows.entry(seat.section.clone()).or_insert(!seat.row.is_empty())
+            == seat.row.is_empty()
+        {
+            let rule =
+                "is empty in only some seats of the section, as with merged cells: fill it in";
+            errors.push(row.error("row", rule));
+        }
         let first = *first_rows.entry(id).or_insert(row.number());
         if first != row.number() {
             errors.push(row.error("seat", &format!("is already in row {first}")));
@@ -110,7 +120,11 @@ fn read_seats(header: &SheetHeader<'_>, notes: &mut Notes) -> Result<Vec<Seat>, 
 
 impl Seat {
     fn of(row: &TableRow<'_>) -> Result<Seat, SheetError> {
-        let text = |field| row.text(field).unwrap_or_default().to_owned();
+        let text = |field| without_fraction(row.text(field).unwrap_or_default()).to_owned();
+        if is_sum_label(row.cell("section").unwrap_or_default().trim()) {
+            let rule = "looks like a row of sums: delete it. If it is a section, write ' before it";
+            return Err(row.error("section", rule));
+        }
         if let Some(field) = ["section", "seat"].into_iter().find(|it| text(it).is_empty()) {
             return Err(row.error(field, "is empty"));
         }
@@ -121,6 +135,10 @@ impl Seat {
             return Err(row.error(field, &rule));
         }
         let name = text("seat");
+        if is_range(&name) {
+            let rule = "looks like a range: write one seat in each row. For such a name, use JSON";
+            return Err(row.error("seat", rule));
+        }
         let number = name.parse().ok().filter(|_| is_digits(&name));
         Ok(Seat {
             section: text("section"),
@@ -135,6 +153,16 @@ impl Seat {
     fn step_to(&self, next: &Seat) -> Option<i64> {
         Some(i64::from(next.number?) - i64::from(self.number?))
     }
+}
+
+/// Some programs write every number of a column with a fraction, as in `12.0`.
+fn without_fraction(text: &str) -> &str {
+    text.strip_suffix(".0").filter(|number| is_digits(number)).unwrap_or(text)
+}
+
+fn is_range(name: &str) -> bool {
+    let ends = name.split_once(['-', '–']);
+    ends.is_some_and(|(first, last)| is_digits(first.trim()) && is_digits(last.trim()))
 }
 
 /// Groups seats by a name, in the order in which the file first has each.

@@ -177,7 +177,9 @@ impl Command {
     pub fn reply_decoder(&self) -> Option<ReplyDecoder> {
         use engine::Answer::{Access, Draw, Section, Webhook};
         Some(ReplyDecoder(match self {
-            Command::SetAccess(_) => |packed| unpack_exactly(packed).map(Access),
+            Command::SetAccess(_) | Command::RemoveTenant(_) => {
+                |packed| unpack_exactly(packed).map(Access)
+            }
             Command::SetWebhook(_) => |packed| unpack_exactly(packed).map(Webhook),
             Command::SetSection(_) => {
                 |packed| unpack_exactly::<Box<SectionReply>>(packed).map(unfreeze).map(Section)

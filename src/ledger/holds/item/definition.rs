@@ -214,6 +214,7 @@ impl Ledger {
         let mut item = StoredItem::new(record);
         item.touched = true;
         self.context.touched_items.push(key);
+        self.context.may_have_cancelled_items |= item.is_cancelled();
         self.items.insert(key, item);
     }
 

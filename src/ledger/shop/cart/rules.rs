@@ -244,7 +244,10 @@ impl Ledger {
     }
 
     pub(crate) fn sell_at(&mut self, at: RecordAddress) -> Answer {
-        let sold_at = self.time_of_new_sale();
+        self.sell_dated(at, self.time_of_new_sale())
+    }
+
+    pub(crate) fn sell_dated(&mut self, at: RecordAddress, sold_at: Option<u64>) -> Answer {
         self.change_at(at, None, |record| record.sell_all(sold_at))
     }
 

@@ -305,9 +305,11 @@ impl Ledger {
             exemptions: plan.exemptions,
         };
         let link = LinePart { cart: change.order, latest };
+        let is_recorded = matches!(plan.exemptions, Exemptions::RecordedSale);
+        let sold_at = self.time_of_new_sale().filter(|_| !is_recorded);
         self.insert_lines(new, link, &mut plan.head.lines, |ledger, at| {
             let bucket = at.bucket;
-            ledger.sell_at(at);
+            ledger.sell_dated(at, sold_at);
             ledger.schedule_forgetting(bucket);
         })
     }

@@ -93,8 +93,10 @@ impl ShippingIndex {
     }
 
     pub(crate) fn remove(&mut self, book: BucketRef, order: OrderPosition) {
-        if let Some(orders) = self.orders.get_mut(&book) {
-            orders.remove(order);
+        let Some(orders) = self.orders.get_mut(&book) else { return };
+        orders.remove(order);
+        if orders.is_empty() {
+            self.orders.remove(&book);
         }
     }
 }

@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 
 use super::access_change_doc;
 use super::bodies::AccessChange;
+use super::problems::barred;
 use crate::http::openapi::parameter::{one_of, query};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::body::ProblemBody;
@@ -92,6 +93,10 @@ pub(crate) async fn free(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let own = TenantCall::of(state, call).await?;
     let step = match own.stage()? {
+        TenantStage::Open if state.gateway.has_data_of(&own.tenant) => {
+            let detail = "The tenant is not deleted, and has items or orders. Nothing was changed.";
+            return Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("in-use"));
+        }
         TenantStage::Open | TenantStage::Blocked => TenantStep::Unblock,
         TenantStage::Deleted => TenantStep::Free(own.end_of_events()?),
     };
@@ -196,6 +201,11 @@ impl<'a> TenantCall<'a> {
         let shards = state.gateway.applied_positions().ok_or_else(|| state.not_serving())?;
         Ok(EventCursor { cluster, shards })
     }
+}
+
+/// Refuses a token or a limit for a barred name, which would pass to its next owner.
+pub(super) fn refuse_deleted(state: &HttpState, tenant: &str) -> Result<(), HttpError> {
+    if state.access.is_barred(tenant) == Ok(true) { Err(barred(tenant)) } else { Ok(()) }
 }
 
 /// A node that missed a deletion would tell a late callback that its order does not exist.

@@ -8,6 +8,7 @@ use holdfast_ledger::{Command, SetAccess};
 use utoipa::openapi::Required;
 
 use super::bodies::{LimitsBody, TenantBody, TenantList};
+use super::removal::refuse_deleted;
 use super::{access_change_doc, access_read_doc};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
@@ -66,6 +67,7 @@ pub(crate) fn read_doc() -> RouteDoc {
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.id_in_path(3, "tenant")?;
+    refuse_deleted(state, &name)?;
     let mut fields = call.fields()?;
     let mut rate = |name| fields.integer(name, 1, RATE_MAX).and_then(NonZero::new);
     let limits = TenantLimits {

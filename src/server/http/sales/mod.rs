@@ -30,7 +30,7 @@ pub(super) fn range_of(parameters: &Parameters) -> Result<SaleRange, HttpError> 
     let time = |name| {
         // A raw `+` in a query arrives as a space.
         let read = |text: &str| Timestamp::read(&text.replace(' ', "+"));
-        let rule = "a time with its offset, such as 2027-01-05T00:00:00Z";
+        let rule = "a time from 1970 on with its offset, such as 2027-01-05T00:00:00Z";
         let time = parameters.text(name).map(read).transpose();
         time.map(|time| time.map(|it| UnixMs(it.0))).map_err(|_| parameters.wrong(name, rule))
     };

@@ -98,9 +98,10 @@ impl ReportCursor {
 /// Reads the days, which begin and end by the clocks of their zone.
 fn range_of_days(parameters: &Parameters) -> Result<SaleRange, HttpError> {
     let zone = parameters.text("zone").and_then(|name| TimeZone::get(name).ok());
+    let zone = zone.filter(|zone| !zone.is_unknown());
     let zone =
         zone.ok_or_else(|| parameters.wrong("zone", "a zone such as Europe/Berlin or UTC"))?;
-    let wrong = |name| parameters.wrong(name, "a date such as 2027-01-05");
+    let wrong = |name| parameters.wrong(name, "a date such as 2027-01-05, before the year 9999");
     let day = |name| Date::strptime("%F", parameters.text(name)?).ok();
     let first = day("day").ok_or_else(|| wrong("day"))?;
     let last = if parameters.text("last_day").is_some() { day("last_day") } else { Some(first) };
