@@ -43,6 +43,9 @@ fn dry_run_shows_the_runs_of_neighbours_and_adds_no_seat() {
     let expected = json!([["A", [12, 13]], ["A", [21, 21]], ["B", [1, 1]], ["1", [1, 2]]]);
     assert_eq!(json!(runs), expected);
     apply(&url, format!("{SHEET}Stalls;A;13;rear"), &["--dry-run"], 2);
+    let counted = shop();
+    run(&counted, "item create hall --total 5", 0);
+    assert!(cause(&apply(&counted, SHEET, &["--dry-run"], 1)).contains("a total of 0"));
 
     // Its output is a hall file for the same seats.
     assert_eq!(apply(&url, &planned, &[], 0), apply(&empty_hall(), SHEET, &[], 0));
@@ -65,6 +68,11 @@ fn mistake_in_a_row_adds_no_seat() {
         ("C.1;A;1;rear", "write C-1"),
         ("Stalls;A;;front", "is empty"),
         ("Stalls;A;13;rear", "already in row 3"),
+        ("Stalls;A;013;rear", "already in row 3"),
+        ("Balcony;1.0;2.0;rear", "already in row 7"),
+        ("Total;;6;", "row of sums"),
+        ("Stalls;C;1-20;rear", "looks like a range"),
+        ("Stalls;;30;rear", "merged cells"),
     ] {
         let refusal = apply(&url, format!("{SHEET}{row}"), &[], 2);
         assert!(refusal["errors"][0]["row"] == 8 && cause(&refusal).contains(advice), "{refusal}");

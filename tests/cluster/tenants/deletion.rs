@@ -219,7 +219,11 @@ async fn next_owner_of_a_freed_name_sees_nothing_of_the_last() {
     let token = create_token(&shop.fleet, "gone");
     let old_events = events_of(gone).await;
 
+    is_refused(&shop.fleet, "tenant free gone --yes", 1, &["not deleted"]);
     exits(&shop.fleet, ERASE, 0);
+    for line in ["token create --name z --tenant gone --scope sell", "tenant set gone --holds 9"] {
+        is_refused(&shop.fleet, line, 1, &["is deleted"]);
+    }
     is_refused(&shop.fleet, "tenant free gone", 2, &["refund", "--yes"]);
     Box::pin(is_barred(gone, &orders[0])).await;
     exits(&shop.fleet, "tenant free gone --yes", 0);
