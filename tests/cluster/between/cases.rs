@@ -9,13 +9,14 @@ use serde_json::{Value, json};
 pub(super) const AMPLE: u64 = 1_000;
 
 /// The verbs of `item` and `unit` that change nothing.
-pub(super) const READING_VERBS: [&str; 10] = [
+pub(super) const READING_VERBS: [&str; 11] = [
     "get",
     "list",
     "stock",
     "export",
     "adjustments",
     "movements",
+    "sales",
     "availability",
     "layout",
     "audit",
@@ -79,6 +80,8 @@ const REGIONAL: &str = "item create ITEM --total 1000 --region eu=600:0:2 --regi
 const WITH_DRAW: &str =
     "item create ITEM --total 9 --buckets 3 --opens-at 2200-01-01T00:00:00Z --draw-source dice";
 const OPEN_NOW: &str = "item set ITEM --opens-at 2000-01-01T00:00:00Z";
+const PLAIN: &str = "item create ITEM --total 10 --limit-per-buyer 2";
+const CANCEL: &str = "item cancel ITEM --yes";
 const EMPTY: &str = "item create ITEM --total 0";
 const HALL: &str = r#"item sections ITEM --file FILE < [
     {"section": "A", "rows": [{"row": "1", "numbers": [1, 4]}], "blocked": ["1.2"]},
@@ -144,6 +147,9 @@ const OTHER_CASES: &[Case] = &[
     case(&[LATER], "item set ITEM --draw-source dice", 1, ANY),
     case(&[WITH_DRAW], OPEN_NOW, 1, ANY),
     case(&[WITH_DRAW, OPEN_NOW], "item draw ITEM --value 5f0c", 1, ANY),
+    // Calling a sale off.
+    case(&[PLAIN], CANCEL, 1, THREE),
+    case(&[PLAIN, CANCEL], "item return ITEM --yes", 1, ANY),
     // Stock and regions.
     case(&[LIMITED], "item collapse ITEM --yes", 1, THREE),
     case(

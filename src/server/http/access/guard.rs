@@ -106,7 +106,7 @@ impl HttpState {
                  Name one tenant.",
             ));
         }
-        if call.clearance.generation > 0 && self.access.is_barred(call.tenant()?)? {
+        if call.clearance.generation > 0 && self.gateway.is_barred(call.tenant()?)? {
             return Err(barred(call.tenant()?));
         }
         Ok(())

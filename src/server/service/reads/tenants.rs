@@ -7,6 +7,7 @@ use holdfast_ledger::events::{ALL_TENANTS, EventPosition};
 use holdfast_ledger::{DoomedItem, Ledger, ROSTER_SHARD, TenantFigures};
 
 use super::pace::ReadPace;
+use crate::access::Denial;
 use crate::service::gateway::Gateway;
 
 impl Gateway {
@@ -30,6 +31,14 @@ impl Gateway {
         self.read_local(ROSTER_SHARD, |ledger| {
             let removal = ledger.access().removals().find(|it| it.tenant == tenant);
             removal.map_or_default(|it| it.stage)
+        })
+    }
+
+    /// As `AccessControl::is_barred`, which follows a starting replica only at intervals.
+    pub(crate) fn is_barred(&self, tenant: &str) -> Result<bool, Denial> {
+        self.access.is_barred(tenant).or_else(|_| {
+            self.read_local(ROSTER_SHARD, |ledger| self.access.follow(ledger.access()));
+            self.access.is_barred(tenant)
         })
     }
 
