@@ -31,9 +31,17 @@ QUERIES = {
     ],
     "/v1/items/{item}/adjustments": ["", "reason=theft"],
     "/v1/items/{item}/availability": ["", "consistency=linearizable"],
-    "/v1/orders": ["reference=o1", "unshipped=true", "limit=100", "state=held", "state=released"],
+    "/v1/orders": [
+        "reference=o1",
+        "unshipped=true",
+        "limit=100",
+        "state=held",
+        "state=released",
+        "item=hot",
+    ],
     "/v1/receipts/{key}": ["order=true&buyer=b0"],
     "/v1/sales-history": ["", "item=hot"],
+    "/v1/sales-report": ["day=2000-01-01&last_day=2999-01-01&zone=UTC"],
     "/v1/stock": ["", "order=busy", "prefix=sku-9", "includes=rare"],
 }
 # The item of the routes that do not concern `hot`.

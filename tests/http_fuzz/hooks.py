@@ -65,6 +65,13 @@ def _dial_no_stranger(case):
         case.body["old_process_is_gone"] = False
 
 
+def _bar_no_tenant(case):
+    """Deletes no tenant that other requests use, because they would all get 403."""
+    is_deletion = case.method.upper() == "DELETE" and case.path.startswith("/admin/v1/tenants/")
+    if is_deletion and not _is_negative(case):
+        case.path_parameters["tenant"] = "leaving"
+
+
 def _keep_wrong_body_wrong(case):
     """Sends a list in place of `null`, which the node reads as an absent optional body."""
     if case.body is None and not any(body.is_required for body in case.operation.body):
@@ -78,6 +85,7 @@ def before_call(context, case, kwargs):
     _shorten_waits(case)
     _end_backups(case)
     _dial_no_stranger(case)
+    _bar_no_tenant(case)
     if _is_negative(case):
         return
     path = case.path_parameters or {}
