@@ -237,7 +237,8 @@ def test_client_sells_ships_and_takes_back(client, shop_node):
     assert shop.call(200, "confirm_order", id=order, key="pay")["state"] == "sold"
     more = {"lines": [{"item": "tea/größe 1", "quantity": 1}], "final": True}
     shop.call(200, "change_paid_order", more, id=order, key="more")
-    shop.call(200, "ship_order", id=order)
+    assert shop.call(428, "ship_order", id=order)["reason"] == "counts"
+    shop.call(200, "ship_order", {"line_count": 2, "unit_count": 3}, id=order)
     assert [line["shipped"] for line in shop.call(200, "read_order", id=order)["lines"]] == [2, 1]
     shop.call(200, "return_order", {"after_shipment": True}, id=order, key="back")
     assert shop.call(200, "read_availability", item="tea/größe 1")["available"] == 3
@@ -292,7 +293,8 @@ def test_client_of_the_released_document_still_sells(client, shop_node):
     shop.call(
         200, "change_order", {"lines": [{"item": "mug", "quantity": 1}]}, id=order, key="more"
     )
-    shop.call(200, "ship_hold", id=order)
+    # The changelog's step for the shipment of a changed order.
+    shop.call(200, "ship_hold", {"line_count": 2, "unit_count": 2}, id=order)
     shop.call(200, "return_hold", {"after_shipment": True}, id=order, key="back")
     single = shop.call(201, "place_hold", {"quantity": 1}, item="mug", key="single")["id"]
     shop.call(200, "confirm_hold", id=single, key="pay")
