@@ -234,7 +234,8 @@ impl Ledger {
             totals.count_item(key, item);
         }
         let [.., holds_sold, holds_ended, _] = totals.sums;
-        if holds_sold > 0 || holds_ended > 0 {
+        // The sales of a deleted item have left no hold, but counted for its tenant.
+        if holds_sold > 0 || holds_ended > 0 || !self.revisions.get().is_empty() {
             totals.sales.complete_from = self.context.now;
         }
         self.context.spread_changes.note_loaded(&totals.spread);

@@ -36,6 +36,11 @@ impl DeletedRevisions {
         self.trim();
     }
 
+    /// Returns whether no item is known to have been deleted.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.unlisted == 0 && self.by_name.is_empty()
+    }
+
     /// Adds the deleted items of another shard.
     pub(crate) fn merge(&mut self, other: &DeletedRevisions) {
         self.unlisted = self.unlisted.max(other.unlisted);
