@@ -108,13 +108,9 @@ impl AuditReport {
 }
 
 fn print_json(console: Console, mut audits: Spool, tally: &AuditTally) -> io::Result<()> {
-    let audits = audits.lines()?;
-    console.part_of_line(&format!(r#"{{"conserved":{},"items":["#, tally.broken == 0));
-    for (at, audit) in audits.enumerate() {
-        let separator = if at == 0 { "" } else { "," };
-        console.part_of_line(&format!("{separator}{}", audit?));
-    }
-    console.line("]}");
+    console.part_of_line(&format!(r#"{{"conserved":{},"items":"#, tally.broken == 0));
+    audits.print_as_array(console)?;
+    console.line("}");
     Ok(())
 }
 

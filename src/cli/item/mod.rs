@@ -174,7 +174,9 @@ hall.json:
     /// The newest come first. The list reaches as far back as the contacted node's events.
     #[command(after_help = "Examples:
   holdfast item movements mug
-  holdfast item movements mug --csv > mug.csv")]
+  holdfast item movements mug --csv > mug.csv
+
+With --csv, it exits 4 if the node lacks older movements, or a row lacks its units.")]
     Movements(movements::MovementsArgs),
     /// Show an item's draw, set its value, or print its key.
     ///

@@ -5,9 +5,8 @@ use holdfast_client::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use holdfast_client::{Client, Movement, MovementPage, path_segment};
 use serde_json::{Value, json};
 
-use super::sheet::cells::Delimiter;
 use crate::CliError;
-use crate::output::listing::{csv_header, csv_line};
+use crate::output::listing::{CsvArgs, csv_header, csv_line};
 use crate::output::{Console, escape_controls, list_in, lost_output, present, rows};
 use crate::request::item_path;
 use crate::response::decode;
@@ -26,29 +25,23 @@ pub(crate) struct MovementsArgs {
     /// Continue with older movements: the cursor that the previous run printed.
     #[arg(long)]
     cursor: Option<String>,
-    /// Write CSV. Exits 4 if the node lacks older movements, or a row lacks its units.
-    #[arg(long)]
-    csv: bool,
-    /// The separator of cells. Spreadsheets that use a decimal comma expect semicolons.
-    #[arg(long, value_enum, default_value = "comma", requires = "csv")]
-    delimiter: Delimiter,
+    #[command(flatten)]
+    format: CsvArgs,
 }
 
 impl MovementsArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        if self.csv && console.is_json() {
-            return Err(CliError::Usage("use either --csv or --json".to_owned()));
-        }
-        let mut header = Some(csv_header(COLUMNS.split(' '), self.delimiter));
+        let delimiter = self.format.delimiter(console)?;
+        let mut header = delimiter.map(|delimiter| csv_header(COLUMNS.split(' '), delimiter));
         let mut all = Vec::new();
         let mut typed = Vec::new();
         let mut lacks_units = false;
         let take = |movements: &[Value], page: MovementPage| {
             lacks_units |= page.movements.iter().any(|movement| movement.change.units.is_none());
-            if self.csv {
+            if let Some(delimiter) = delimiter {
                 let lines = movements
                     .iter()
-                    .map(|movement| csv_line(movement, COLUMNS.split(' '), self.delimiter));
+                    .map(|movement| csv_line(movement, COLUMNS.split(' '), delimiter));
                 header.take().into_iter().chain(lines).for_each(|line| console.line(&line));
             } else {
                 all.extend_from_slice(movements);
@@ -57,7 +50,7 @@ impl MovementsArgs {
         };
         let mut last = self.read_pages(client, take).await?;
         let end: MovementPage = decode(&last)?;
-        if !self.csv {
+        if !self.format.csv {
             last["movements"] = all.into();
             console.data(&last, || table_of(list_in(&last["movements"]), &typed));
         }
@@ -65,7 +58,7 @@ impl MovementsArgs {
             console.message(&format!("older movements may follow: add --cursor {cursor}"));
         }
         let Some(gap) = gap_of(&end, lacks_units) else { return Ok(()) };
-        if self.csv {
+        if self.format.csv {
             return Err(CliError::Attention(gap));
         }
         console.message(&format!("note: {gap}"));
@@ -78,7 +71,7 @@ impl MovementsArgs {
         client: &Client,
         mut take: impl FnMut(&[Value], MovementPage),
     ) -> Result<Value, CliError> {
-        let usual = if self.csv { u64::MAX } else { LIST_LIMIT_DEFAULT.into() };
+        let usual = if self.format.csv { u64::MAX } else { LIST_LIMIT_DEFAULT.into() };
         let mut left = self.limit.unwrap_or(usual);
         let mut cursor = self.cursor.clone();
         loop {

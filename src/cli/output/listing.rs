@@ -82,12 +82,10 @@ impl ListPrinter {
             return Ok(());
         }
         if console.is_json() {
-            console.part_of_line(&format!("{{\"{list}\":["));
-            for (at, line) in self.lines.lines()?.enumerate() {
-                console.part_of_line(&format!("{}{}", if at > 0 { "," } else { "" }, line?));
-            }
+            console.part_of_line(&format!("{{\"{list}\":"));
+            self.lines.print_as_array(console)?;
             let rest = rest.iter().map(|(name, value)| format!(",\"{name}\":{value}"));
-            console.line(&format!("]{}}}", String::from_iter(rest)));
+            console.line(&format!("{}}}", String::from_iter(rest)));
             return Ok(());
         }
         let is_empty = !self.is_used.contains(&true);

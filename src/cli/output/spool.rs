@@ -5,6 +5,8 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 
+use super::Console;
+
 /// The most bytes that wait in memory while there is a file for them.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
 
@@ -42,6 +44,17 @@ impl Spool {
             file.write_all(&self.buffer).map_err(with_advice)?;
             self.buffer.clear();
         }
+        Ok(())
+    }
+
+    /// Prints the lines, which are JSON values, as an array. The line of output stays open.
+    pub(crate) fn print_as_array(&mut self, console: Console) -> io::Result<()> {
+        console.part_of_line("[");
+        for (at, value) in self.lines()?.enumerate() {
+            let separator = if at == 0 { "" } else { "," };
+            console.part_of_line(&format!("{separator}{}", value?));
+        }
+        console.part_of_line("]");
         Ok(())
     }
 

@@ -48,7 +48,7 @@ fn name_at_home(ledgers: &[Ledger], bucket: BucketRef) -> Option<ItemName> {
 }
 
 fn order_of(line: &HoldView, ledgers: &[Ledger]) -> Option<Box<HoldView>> {
-    let id = line.facts.as_ref()?.line?.cart;
+    let id = line.cart_of_line()?;
     let query = Query::Hold { id, tenant: line.name.tenant.clone() };
     let home = Homes::among(ledgers).of_item(&line.name.tenant, id.home);
     let Found::Hold(cart) = ledgers.get(usize::from(home.0))?.run_query(&query) else {

@@ -16,7 +16,7 @@ mod throttled;
 
 pub(crate) use buyers::{AttemptKind, AttemptScope};
 pub use control::AccessControl;
-pub(crate) use control::{Denial, LocalAccess, Principal};
+pub(crate) use control::{Denial, LocalAccess, Principal, Removals};
 pub(crate) use survey::AccessReport;
 pub use survey::AccessSurvey;
 pub(crate) use tenant::{InFlightPermit, Priority, Tenant};

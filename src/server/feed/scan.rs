@@ -9,7 +9,7 @@ use holdfast_ledger::events::{EntryEvents, EventFilter, EventPosition, LedgerEve
 use serde::{Deserialize, Serialize};
 
 use super::page::{FeedEvent, PAGE_BYTES_MAX};
-use crate::access::AccessControl;
+use crate::access::{AccessControl, Removals};
 use crate::storage::events::{EventStore, ShardEvents};
 use crate::storage::{Identity, PageWorker};
 
@@ -109,6 +109,7 @@ impl EventScanner {
         request: &ScanRequest,
         end: u64,
     ) -> io::Result<ScanOutcome> {
+        let removals = self.access.removals();
         let mut found = EncodedEvents::default();
         let mut next = request.from;
         let mut scanned = 0;
@@ -129,7 +130,8 @@ impl EventScanner {
             for (index, notes) in block.entries().filter(|(index, _)| *index > from.index) {
                 scanned += notes.len();
                 let first = if index - 1 == from.index { from.steps } else { 0 };
-                if let Some(step) = self.encode_entry(request, (index, first), notes, &mut found)? {
+                let rest = self.encode_entry(request, &removals, (index, first), notes, &mut found);
+                if let Some(step) = rest? {
                     next = EventPosition::before(index, step);
                     break 'blocks;
                 }
@@ -145,6 +147,7 @@ impl EventScanner {
     fn encode_entry(
         &self,
         request: &ScanRequest,
+        removals: &Removals,
         (index, first): (u64, u32),
         notes: &[u8],
         EncodedEvents { events, json }: &mut EncodedEvents,
@@ -153,7 +156,6 @@ impl EventScanner {
         let entry = EntryEvents::parse(index, notes, &request.filter, &self.tag_key);
         let entry = entry.ok_or_else(malformed)?;
         let shard = request.shard;
-        let removals = self.access.removals();
         for event in entry.events(first) {
             let event = event.ok_or_else(malformed)?;
             if removals.get(event.tenant).is_some_and(|it| it.hides(self.cluster, shard, index)) {

@@ -208,6 +208,11 @@ impl HoldView {
         self.facts.as_ref()?.cart.as_ref()
     }
 
+    /// Returns the id of the cart or order, if the hold is a line or a part of one.
+    pub fn cart_of_line(&self) -> Option<HoldId> {
+        Some(self.facts.as_ref()?.line?.cart)
+    }
+
     /// Returns whether the hold is a live cart that does not have all its lines yet.
     pub fn is_gathering(&self) -> bool {
         self.facts.as_ref().is_some_and(|facts| facts.is_gathering)

@@ -61,7 +61,7 @@ impl SalePredecessor {
     /// Finds the counterpart of an expired order's line in the substitute of that order.
     fn line_in_substitute(&self, ledgers: Shards<'_>, line: &HoldView) -> Option<HoldView> {
         let tenant = &line.name.tenant;
-        let order_id = line.facts.as_ref()?.line?.cart;
+        let order_id = line.cart_of_line()?;
         let order = view_by_id(ledgers, order_id, tenant)?;
         if order.has_own_units() || is_sold(line) {
             return None;

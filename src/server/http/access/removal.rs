@@ -17,6 +17,7 @@ use utoipa::ToSchema;
 use super::access_change_doc;
 use super::bodies::AccessChange;
 use super::problems::barred;
+use crate::http::holds::search::catch_up;
 use crate::http::openapi::parameter::{one_of, query};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::body::ProblemBody;
@@ -24,7 +25,7 @@ use crate::http::problem::choices::CHOICE_REQUIRED;
 use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
-use crate::http::sales::catch_up;
+use crate::http::sales::require_sale_times;
 use crate::http::state::HttpState;
 use crate::runtime;
 use crate::service::ReadPace;
@@ -114,6 +115,7 @@ impl<'a> TenantCall<'a> {
         call.optional_fields()?.finish()?;
         let tenant = call.id_in_path(3, "tenant")?;
         let own = TenantCall { state, call: call.without_redirect(), tenant };
+        require_sale_times(state, &own.call).await?;
         own.catch_up().await?;
         Ok(own)
     }
@@ -142,8 +144,11 @@ impl<'a> TenantCall<'a> {
     }
 
     async fn check_stock(&self, erases_sales: bool) -> Result<(), HttpError> {
+        if erases_sales {
+            return Ok(());
+        }
         let TenantFigures { held, to_ship, .. } = self.figures().await?;
-        if erases_sales || (held == 0 && to_ship == 0) {
+        if held == 0 && to_ship == 0 {
             return Ok(());
         }
         let detail = format!(

@@ -141,7 +141,7 @@ async fn existing_item(
 }
 
 /// As [`catch_up`], for the shards that have holds of the caller's tenant. Returns those shards.
-pub(super) async fn catch_up_on_tenant(
+pub(crate) async fn catch_up_on_tenant(
     state: &HttpState,
     call: &HttpCall,
     consistency: Consistency,

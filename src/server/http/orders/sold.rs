@@ -5,7 +5,7 @@ use holdfast_ledger::{HoldView, ItemName, ItemRef, OrderBook};
 
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
-use crate::http::sales::{SalePage, cart_of};
+use crate::http::sales::SalePage;
 use crate::http::state::HttpState;
 use crate::service::SaleRange;
 use crate::shard::Consistency;
@@ -42,7 +42,7 @@ impl PaidOrderPage {
         let carts = page.carts(state, call).await?;
         let mut found = PaidOrderPage { next: page.step.next, ..PaidOrderPage::default() };
         for ListedSale { figures, hold, line } in page.step.sales {
-            let order = match cart_of(&hold).and_then(|id| carts.get(&id)) {
+            let order = match hold.cart_of_line().and_then(|id| carts.get(&id)) {
                 Some(cart) if first_line_with(cart, page.item.item_ref()) == line => cart.clone(),
                 Some(_) => continue,
                 None => hold,

@@ -9,7 +9,7 @@ use holdfast_ledger::{HoldId, HoldView};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{SalePage, cart_of, cursor_of, range_of, sold_from, sold_until};
+use super::{SalePage, cursor_of, range_of, sold_from, sold_until};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult, time};
@@ -65,7 +65,7 @@ pub(crate) struct SaleBody {
 impl SaleListBody {
     pub(super) fn of(page: SalePage, carts: &BTreeMap<HoldId, HoldView>) -> SaleListBody {
         let show = |ListedSale { figures, hold, .. }| {
-            let order = cart_of(&hold);
+            let order = hold.cart_of_line();
             let paid = order.and_then(|id| carts.get(&id)).unwrap_or(&hold);
             SaleBody {
                 id: hold.id.to_string(),

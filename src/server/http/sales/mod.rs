@@ -6,16 +6,15 @@ pub(super) mod list;
 pub(super) mod report;
 pub(super) mod returns;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::api::Timestamp;
 use holdfast_ledger::shop::sales::{ListedSale, SalePosition, SaleStep};
-use holdfast_ledger::{
-    BucketId, Found, HoldId, HoldView, ItemName, ItemView, Query, Rule, ShardId, UnixMs,
-};
+use holdfast_ledger::{BucketId, Found, HoldId, HoldView, ItemName, ItemView, Query, Rule, UnixMs};
 use utoipa::openapi::path::Parameter;
 
 use super::door::scans::wait_to_scan;
+use super::holds::search::catch_up;
 use super::openapi::parameter::{query, text};
 use super::problem::{HttpError, Origin, map_found};
 use super::request::{HttpCall, Parameters};
@@ -66,22 +65,15 @@ fn position_of(cursor: &str) -> Option<SalePosition> {
     })
 }
 
-/// Waits until this node's replicas of these shards are as fresh as requested.
-pub(super) async fn catch_up(
+/// Refuses until all nodes date their sales. The index of an older member would claim to have the
+/// filed ones.
+pub(super) async fn require_sale_times(
     state: &HttpState,
     call: &HttpCall,
-    shards: &[ShardId],
-    consistency: Consistency,
 ) -> Result<(), HttpError> {
-    let deadline = call.deadline()?;
     let since = Rule::SaleHasTime.since();
-    // The index of an older member would claim to have the filed sales.
     if state.node.schema() < since {
-        state.require_schema(since, deadline).await?;
-    }
-    let any = Query::Items { tenant: call.tenant()?.to_owned(), after: None, limit: 1 };
-    for (_, origin) in state.find_in(call, shards, &any, consistency).await? {
-        state.reach(&origin, deadline).await?;
+        state.require_schema(since, call.deadline()?).await?;
     }
     Ok(())
 }
@@ -104,6 +96,7 @@ impl SalePage {
         consistency: Consistency,
     ) -> Result<SalePage, HttpError> {
         let (item, origin) = state.find_item(call, name, consistency).await?;
+        require_sale_times(state, call).await?;
         catch_up(state, call, &shards_of(&item), consistency).await?;
         let _place = wait_to_scan(call).await?;
         let step = state.gateway.list_sales(&item, range, limit, call.deadline()?).await;
@@ -123,17 +116,14 @@ impl SalePage {
             let statement = Statement::query(Query::Hold { id, tenant: tenant.to_owned() }, None);
             Request { statement, deadline, consistency: Consistency::Leader, hop: Hop::Forward }
         };
-        let ids = self.step.sales.iter().filter_map(|sale| cart_of(&sale.hold));
+        let ids =
+            BTreeSet::from_iter(self.step.sales.iter().filter_map(|it| it.hold.cart_of_line()));
         let mut carts = BTreeMap::new();
-        for reply in state.node.ask_many(ids.map(read).collect()).await {
+        for reply in state.node.ask_many(ids.into_iter().map(read).collect()).await {
             if let (Found::Hold(cart), _) = map_found(reply)? {
                 carts.insert(cart.id, *cart);
             }
         }
         Ok(carts)
     }
-}
-
-pub(super) fn cart_of(line: &HoldView) -> Option<HoldId> {
-    Some(line.facts.as_ref()?.line?.cart)
 }

@@ -8,8 +8,9 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{CURSOR_RULE, catch_up, cursor_of, position_of};
+use super::{CURSOR_RULE, cursor_of, position_of, require_sale_times};
 use crate::http::door::scans::wait_to_scan;
+use crate::http::holds::search::catch_up_on_tenant;
 use crate::http::openapi::parameter::{query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
@@ -126,11 +127,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let cursor =
         parameters.text("cursor").map_or(Some(ReportCursor::default()), ReportCursor::read);
     let mut cursor = cursor.ok_or_else(|| parameters.wrong("cursor", CURSOR_RULE))?;
-    let tenant = call.tenant()?;
-    let homes = state.homes_of(tenant)?;
+    let homes = state.homes_of(call.tenant()?)?;
     let consistency = parameters.consistency(Consistency::Leader)?;
-    catch_up(state, call, &homes, consistency).await?;
-    catch_up(state, call, &state.gateway.shards_beside_homes(tenant), consistency).await?;
+    require_sale_times(state, call).await?;
+    catch_up_on_tenant(state, call, consistency).await?;
     let _place = wait_to_scan(call).await?;
 
     let deadline = call.deadline()?;
