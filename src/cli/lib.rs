@@ -30,6 +30,7 @@ mod members;
 mod node;
 mod order;
 mod output;
+mod pace;
 mod parse;
 mod paths;
 mod ready;

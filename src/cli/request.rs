@@ -6,12 +6,11 @@ use holdfast_client::{Answered, CallError, Client, Problem, path_segment};
 use http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::CliError;
-use super::json::without_nulls;
 use super::output::{Console, list_in};
-use super::response::decode;
+use super::response::{decode, take};
 
 /// The most attempts of an [`edit`] while concurrent changes conflict with it.
 const EDIT_TRIES: usize = 20;
@@ -22,14 +21,6 @@ pub(super) async fn fetch_as<T: DeserializeOwned>(
     path: &str,
 ) -> Result<T, CallError> {
     decode(&client.get(path).await?.body)
-}
-
-/// As [`fetch_as`], and returns `None` if the resource does not exist.
-pub(super) async fn find_as<T: DeserializeOwned>(
-    client: &Client,
-    path: &str,
-) -> Result<Option<T>, CallError> {
-    client.find(path).await?.as_ref().map(decode).transpose()
 }
 
 /// Returns the revision of a resource, for a conditional write.
@@ -197,36 +188,29 @@ pub(super) struct PageArgs {
 }
 
 impl PageArgs {
-    /// Reads one page. `path` must have a query already.
-    pub(super) async fn read(self, client: &Client, path: &str) -> Result<Value, CallError> {
-        let mut path = format!("{path}&limit={}", self.limit);
-        path.extend(self.cursor.map(|cursor| format!("&cursor={}", path_segment(&cursor))));
-        Ok(client.get(&path).await?.body)
-    }
-
-    /// Joins the `member` of pages, which may be short or empty, up to the limit or the end.
-    pub(super) async fn joined(
+    /// Passes the entries in `member` to `visit`, from pages that may be short or empty, up to the
+    /// limit or the end. Returns the other members of the last page. `path` must have a query.
+    pub(super) async fn for_each(
         self,
         client: &Client,
         path: &str,
         member: &str,
         page_max: u32,
-    ) -> Result<Value, CallError> {
-        let mut entries = Vec::<Value>::new();
+        mut visit: impl FnMut(&Value) -> Result<(), CliError>,
+    ) -> Result<Map<String, Value>, CliError> {
+        let mut left = self.limit;
         let mut cursor = self.cursor;
         loop {
-            let limit = page_max.min(self.limit - entries.len() as u32);
-            let page = PageArgs { limit, cursor }.read(client, path).await?;
-            entries.append(&mut decode(&page[member])?);
+            let mut path = format!("{path}&limit={}", left.min(page_max));
+            path.extend(cursor.map(|cursor| format!("&cursor={}", path_segment(&cursor))));
+            let mut page = client.get(&path).await?.body;
             cursor = next_cursor(&page).map(str::to_owned);
-            if entries.len() >= self.limit as usize || cursor.is_none() {
-                let joined = json!({
-                    member: entries,
-                    "next_cursor": cursor,
-                    "omits_old_sales": page["omits_old_sales"],
-                    "single_holds": page["single_holds"],
-                });
-                return Ok(without_nulls(joined));
+            let mut rest: Map<String, Value> = take(&mut page)?;
+            let entries: Vec<Value> = take(&mut rest.remove(member).unwrap_or_default())?;
+            entries.iter().try_for_each(&mut visit)?;
+            left = left.saturating_sub(entries.len() as u32);
+            if left == 0 || cursor.is_none() {
+                return Ok(rest);
             }
         }
     }

@@ -9,28 +9,36 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
+/// Writes a file's whole content.
+pub type Fill<'a> = dyn FnMut(&mut File) -> io::Result<()> + 'a;
+
 /// Creates or replaces a file, and returns when it is durable. A new file gets the permissions
 /// `mode`, less the umask. A pipe or a device just gets the bytes.
 pub fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    write_whole_by(path, &mut |file| file.write_all(bytes), mode)
+}
+
+/// As [`write_whole`], for content that `fill` writes. It may be called a second time.
+pub fn write_whole_by(path: &Path, fill: &mut Fill<'_>, mode: u32) -> io::Result<()> {
     if !path.is_symlink() && !path.try_exists()? {
-        return rename_into_place(path, bytes, mode, None);
+        return rename_into_place(path, fill, mode, None);
     }
     let mut file =
         File::options().write(true).create(true).truncate(false).mode(mode).open(path)?;
     let old = file.metadata()?;
     if !old.is_file() {
-        return file.write_all(bytes);
+        return fill(&mut file);
     }
     let has_acl = rustix::fs::fgetxattr(&file, "system.posix_acl_access", &mut [0; 0]).is_ok();
     if old.nlink() == 1 && !has_acl {
-        match rename_into_place(&fs::canonicalize(path)?, bytes, 0o600, Some(&old)) {
+        match rename_into_place(&fs::canonicalize(path)?, fill, 0o600, Some(&old)) {
             // The directory or the file is somebody else's, or the file is a mount point.
             Err(error) if IN_PLACE_AFTER.contains(&error.kind()) => {}
             done => return done,
         }
     }
     file.set_len(0)?;
-    file.write_all(bytes)?;
+    fill(&mut file)?;
     file.sync_all()
 }
 
@@ -44,7 +52,7 @@ const IN_PLACE_AFTER: [ErrorKind; 4] = [
 
 fn rename_into_place(
     path: &Path,
-    bytes: &[u8],
+    fill: &mut Fill<'_>,
     mode: u32,
     old: Option<&Metadata>,
 ) -> io::Result<()> {
@@ -55,7 +63,7 @@ fn rename_into_place(
             fchown(&file, Some(old.uid()), Some(old.gid()))?;
             file.set_permissions(old.permissions())?;
         }
-        file.write_all(bytes)?;
+        fill(&mut file)?;
         file.sync_all()?;
         fs::rename(&draft, path)
     };

@@ -96,19 +96,20 @@ fn rows_travel_together_and_alone_only_if_their_batch_fails() {
         (vec![results(json!([written, written]))], 0),
         (vec![results(json!([written, {"status": 503}])), results(json!([written]))], 0),
         (vec![results(json!([{"status": 412}, written]))], 1),
-        (vec![problem(404, "not-found")], 1),
         (vec![problem(413, "too-large")], 2),
     ] {
-        let stock = ok(json!({"items": [shelf("a"), shelf("b")]}));
-        let mut steps = vec![ok(json!({})), stock, ok(json!({}))];
+        let reading = |item| json!({"item": scripted::item(&json!({"item": item})), "availability": shelf(item)});
+        let page = || ok(json!({"items": [reading("a"), reading("b")]}));
+        let mut steps = vec![ok(json!({})), page()];
         steps.extend(batches);
-        steps.extend((0..5).map(|_| ok(shelf("a"))));
+        // A page also passes for the answer to a single adjustment.
+        steps.extend((0..4).map(|_| page()));
         let node = Scripted::start(steps);
         let report =
             import(&node.url(), COUNT, "item,on_hand,shipped,revision\na,4,0,2\nb,5,0,2", 0);
         assert_eq!([&report["counted"], &report["unchanged"]], [1, 1]);
         let got = node.got();
-        assert_eq!(got[3].line, "POST /v1/adjustments:batch");
+        assert_eq!(got[2].line, "POST /v1/adjustments:batch");
         assert_eq!(got.iter().filter(|it| it.line.ends_with("/adjustments")).count(), alone);
     }
 }

@@ -1,10 +1,12 @@
 //! `item import` and `item export` against a real ledger.
 
 use std::io::Write;
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
+use crate::count_sheet::sheet_with;
 use crate::scripted::{self, Scripted, problem};
 use crate::shop_files::cause;
 use crate::with_ledger::{holdfast, json as run, sell, shop};
@@ -71,11 +73,62 @@ fn new_total_gets_a_note_if_the_adjustments_are_not_found() {
     let ok = |body: Value| scripted::json(200, &body.to_string());
     let stock = json!({"item": "x", "total": 5, "available": 5, "held": 0, "sold": 0,
         "shipped": 0, "revision": 2, "state": "on-sale"});
-    let steps = vec![ok(json!({})), ok(scripted::item(&json!({}))), ok(stock)];
+    let page = json!({"items": [{"item": scripted::item(&json!({})), "availability": stock}]});
+    let steps = vec![ok(json!({})), ok(page.clone()), ok(page)];
     let node = Scripted::start(steps.into_iter().chain([problem(404, "not-found")]).collect());
     let report = import(&node.url(), &[], "item,total\nx,9", 1);
     assert!(node.got()[3].line.contains("/x/adjustments"), "{:?}", node.got());
     assert!(report["notes"].to_string().contains("its total of 9 adds 4 units"), "{report}");
+}
+
+/// Each row used to take up to eight calls, and each item of an export or an audit one.
+#[test]
+fn rows_and_items_travel_many_to_a_request() {
+    let url = shop();
+    let file = |header: &str, cells: fn(usize) -> &'static str| {
+        let rows = (0..250).map(|number| format!("sku-{number},{}\n", cells(number)));
+        format!("{header}\n{}", String::from_iter(rows))
+    };
+    let created = file("item,total", |_| "10");
+    let changed = file("item,total,limit_per_buyer", |number| ["5,2", "20,2"][number % 2]);
+    assert_eq!(import(&url, &[], created, 0)["created"], 250);
+    assert_eq!(import(&url, &["--update", "--dry-run"], &changed, 0)["updated"], 250);
+    assert_eq!(import(&url, &["--update"], &changed, 0)["updated"], 250);
+    let sheet = sheet_with(&url, &["4"; 250]);
+    assert_eq!(import(&url, &["--count", "--dry-run"], sheet, 0)["counted"], 250);
+    let exported = run(&url, "item export", 0);
+    for item in exported["items"].as_array().expect("a list") {
+        let number: usize = item["item"].as_str().expect("a name")[4..].parse().expect("a number");
+        assert_eq!([&item["total"], &item["limit_per_buyer"]], [[5, 20][number % 2], 2], "{item}");
+    }
+    assert_eq!(run(&url, "audit", 0)["items"].as_array().map(Vec::len), Some(250));
+    let calls = calls_so_far(&url);
+    assert!((20..100).contains(&calls), "{calls} calls");
+}
+
+fn calls_so_far(url: &str) -> u64 {
+    let address = url.trim_start_matches("http://");
+    let mut node = TcpStream::connect(address).expect("the node");
+    write!(node, "GET /metrics HTTP/1.0\r\nhost: {address}\r\n\r\n").expect("a request");
+    let metrics = std::io::read_to_string(node).expect("the metrics");
+    let counts = metrics.lines().filter(|line| line.starts_with("holdfast_http_requests_total"));
+    counts.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+}
+
+/// A write that a leader's death has left unknown is compared again, and counts once.
+#[test]
+fn undecided_row_is_read_again_before_it_is_repeated() {
+    let ok = |body: Value| scripted::json(200, &body.to_string());
+    let page = |limit: u64| {
+        let item = scripted::item(&json!({"limit_per_buyer": limit}));
+        ok(json!({"items": [{"item": item}]}))
+    };
+    let unknown = json!({"status": 504, "problem": {"type": "/problems/outcome-unknown"}});
+    let steps = vec![ok(json!({})), page(1), page(1), ok(json!({"results": [unknown]})), page(2)];
+    let node = Scripted::start(steps);
+    let report = import(&node.url(), &["--update"], "item,limit_per_buyer\nx,2", 0);
+    assert_eq!([&report["updated"], &report["unchanged"]], [1, 0]);
+    assert_eq!(node.got().iter().filter(|got| got.line.starts_with("POST")).count(), 1);
 }
 
 #[test]

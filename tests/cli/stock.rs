@@ -306,11 +306,11 @@ fn item_of_a_newer_node_may_have_unknown_members_and_words() {
 #[test]
 fn stock_in_a_state_of_a_newer_node_is_exported() {
     let url = shop();
-    let list = json!({"items": [run(&url, "item create mug --total 5", 0)]});
+    let item = run(&url, "item create mug --total 5", 0);
     let mut stock = run(&url, "item availability mug", 0);
     stock["state"] = json!("archived");
-    let node =
-        Scripted::start([list, json!({}), stock].map(|it| answer(200, &it.to_string())).into());
+    let page = json!({"items": [{"item": item, "availability": stock}]});
+    let node = Scripted::start([json!({}), page].map(|it| answer(200, &it.to_string())).into());
     assert_eq!(run(&node.url(), "item export", 0)["items"][0]["available"], 5);
 }
 

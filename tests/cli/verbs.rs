@@ -388,18 +388,27 @@ fn a_wrong_command_line_is_one_json_object_on_stdout_for_programs() {
     }
 }
 
+/// Answers `GET /v1/self` for a tenant without limits.
+fn caller() -> Step {
+    json(200, r#"{"tenant":"default"}"#)
+}
+
 #[test]
 fn an_audit_exits_1_when_a_law_is_broken() {
     let sums = |conserved: bool| {
         json(200, &format!(r#"{{"item":"x","conserved":{conserved},"total":3,"held":1,"sold":2}}"#))
     };
-    let list = || json(200, r#"{"items":[{"item":"x"},{"item":"y"}]}"#);
-    let whole = Scripted::start(vec![list(), sums(true), sums(true)]);
+    // The node has left `y` to its single call.
+    let list = || {
+        let with_audit = r#"{"item":{"item":"x"},"audit":{"conserved":true}}"#;
+        json(200, &format!(r#"{{"items":[{with_audit},{{"item":{{"item":"y"}}}}]}}"#))
+    };
+    let whole = Scripted::start(vec![caller(), list(), sums(true)]);
     let output = holdfast(&whole.url(), &["audit", "--json"]);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert_eq!(stdout_json(&output)["conserved"], true);
 
-    let broken = Scripted::start(vec![list(), sums(true), sums(false)]);
+    let broken = Scripted::start(vec![caller(), list(), sums(false)]);
     let output = holdfast(&broken.url(), &["audit", "--json"]);
     assert_eq!(code(&output), 1);
     let first = stdout(&output).lines().next().expect("the audit").to_owned();
@@ -414,7 +423,8 @@ fn an_audit_exits_1_when_a_law_is_broken() {
 #[test]
 fn an_audit_of_all_items_passes_over_one_that_is_deleted_meanwhile() {
     let server = Scripted::start(vec![
-        json(200, r#"{"items":[{"item":"gone"},{"item":"x"}]}"#),
+        caller(),
+        json(200, r#"{"items":[{"item":{"item":"gone"}},{"item":{"item":"x"}}]}"#),
         problem(404, "not-found"),
         json(200, r#"{"item":"x","conserved":true,"total":3,"held":1,"sold":2}"#),
     ]);
@@ -425,12 +435,13 @@ fn an_audit_of_all_items_passes_over_one_that_is_deleted_meanwhile() {
 
 #[test]
 fn long_audit_is_one_line_of_json_with_its_verdict_first() {
-    let list = json(200, r#"{"items":[{"item":"a"},{"item":"b"},{"item":"c"}]}"#);
     // Together they are too long to wait in memory.
     let sums = [true, true, false]
         .map(|conserved| format!(r#"{{"conserved":{conserved},"x":"{}"}}"#, "x".repeat(200_000)));
-    let answers = sums.iter().map(|sums| json(200, sums));
-    let server = Scripted::start(std::iter::once(list).chain(answers).collect());
+    let readings =
+        sums.each_ref().map(|sums| format!(r#"{{"item":{{"item":"a"}},"audit":{sums}}}"#));
+    let list = json(200, &format!(r#"{{"items":[{}]}}"#, readings.join(",")));
+    let server = Scripted::start(vec![caller(), list]);
     let output = holdfast(&server.url(), &["audit", "--json"]);
     assert_eq!(code(&output), 1, "{}", stderr(&output));
     let expected = format!("{{\"conserved\":false,\"items\":[{}]}}\n", sums.join(","));
@@ -441,15 +452,17 @@ fn long_audit_is_one_line_of_json_with_its_verdict_first() {
 fn an_audit_reads_every_page() {
     let sums = r#"{"item":"x","conserved":true,"total":3,"held":1,"sold":2}"#;
     let server = Scripted::start(vec![
-        json(200, r#"{"items":[{"item":"a"}],"next_cursor":"c 1"}"#),
+        caller(),
+        json(200, r#"{"items":[{"item":{"item":"a"}}],"next_cursor":"c 1"}"#),
         json(200, sums),
-        json(200, r#"{"items":[{"item":"b"}]}"#),
+        json(200, r#"{"items":[{"item":{"item":"b"}}]}"#),
         json(200, sums),
     ]);
     let output = holdfast(&server.url(), &["audit", "--json"]);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     let lines: Vec<_> = server.got().into_iter().map(|got| got.line).collect();
-    assert!(lines.contains(&"GET /v1/items?limit=500&cursor=c%201".to_owned()), "{lines:?}");
+    let second_page = "GET /v1/items:batch?limit=1000&audit=true&cursor=c%201";
+    assert!(lines.contains(&second_page.to_owned()), "{lines:?}");
     assert_eq!(stdout_json(&output)["items"].as_array().map(Vec::len), Some(2));
 }
 

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Fleet, Plan, SOON, verb_path, wait_for};
+use crate::access::call;
+use crate::harness::{Answer, Fleet, Plan, SOON, Sluices, verb_path, wait_for};
 
 async fn act(fleet: &Fleet, node: usize, hold: &str, verb: &str, body: Value) -> Answer {
     let key = format!("{verb}{body}").replace(['"', '/'], "");
@@ -135,6 +136,25 @@ async fn batch_reaches_every_shard_and_its_equal_counts_make_no_event() {
     };
     assert_eq!(seen("item", "/definition/revision").await, json!([1, 2, 5]));
     assert_eq!(seen("stock", "/available").await, json!([10, 9, 1]));
+}
+
+/// An import or an audit from a replica that is cut off would compare with old figures.
+#[tokio::test]
+async fn page_of_items_is_current_on_every_node_or_is_refused() {
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 1)).await;
+    fleet.put_units("mug", 1).await;
+    let page = call("", "GET /v1/items:batch?item=mug&availability=true");
+    for total in 2..20 {
+        let van = json!({"delta": 1, "reason": "van"});
+        fleet.insist(1, "/v1/items/mug/adjustments", &format!("van-{total}"), &van).await;
+        let read = page.gets(200, &fleet, 1 + total % 3).await;
+        assert_eq!(read.body["items"][0]["availability"]["available"], total);
+    }
+    sluices.shut(0);
+    for node in fleet.ids() {
+        let refused = page.to(&fleet, node).await;
+        assert_eq!(refused.status, 503, "{refused:?}");
+    }
 }
 
 #[tokio::test]

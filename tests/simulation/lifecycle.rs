@@ -65,7 +65,7 @@ impl Round<'_> {
         let old = self.race_deletion(&first).await?;
         self.delete().await?;
         self.world.ordered("delete", true);
-        let second = self.create().await?;
+        let second = self.create_in_batch().await?;
         if second.number <= first.number || second.revision <= first.revision {
             return Err(format!("a new item continues the deleted one: {first:?} {second:?}"));
         }
@@ -83,6 +83,26 @@ impl Round<'_> {
     async fn create(&self) -> Result<Item, String> {
         let body = json!({"total": 60, "buckets": self.buckets});
         parsed(&self.retry(&Ask::put(&self.path, body), &[200, 201], &[202, 409]).await?)
+    }
+
+    async fn create_in_batch(&self) -> Result<Item, String> {
+        let (_, item) = self.path.rsplit_once('/').ok_or("a path without an item")?;
+        let body = json!({"items": [{"item": item, "total": 60, "buckets": self.buckets}]});
+        let batch = Ask { body: Some(body), ..Ask::new("POST", "/v1/items:batch") };
+        for _ in 0..ATTEMPTS_MAX {
+            let mut answer: serde_json::Value =
+                parsed(&decided(self.world, &batch, &[200]).await?)?;
+            let mut result = answer["results"][0].take();
+            match result["status"].as_u64() {
+                Some(200 | 201) => {
+                    return serde_json::from_value(result["item"].take())
+                        .map_err(|e| e.to_string());
+                }
+                Some(202 | 409 | 503 | 504) => runtime::sleep(RETRY_AFTER).await,
+                Some(_) | None => return Err(format!("a definition in a batch got {result}")),
+            }
+        }
+        Err(format!("a batch cannot create {}", self.path))
     }
 
     /// Races a placement with a deletion. A granted hold must survive; it is then released.

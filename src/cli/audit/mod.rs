@@ -8,16 +8,14 @@ use holdfast_client::api::BucketAudit;
 use serde_json::Value;
 
 use self::report::AuditReport;
-use super::item::outline::ListedName;
+use super::item::batches::{ItemBatches, ItemDetail, ItemReading};
 use super::output::format::{counted, listed};
 use super::output::{Console, list_in, members, rows, table};
-use super::request::{for_each_listed, item_path};
+use super::request::item_path;
 use super::response::decode;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs, tenant};
 
-/// Items per page of the item list.
-const PAGE_SIZE: usize = 500;
 /// The figures that tables show only if they are above zero.
 const SHELF: [&str; 2] = ["shipped", "excess"];
 /// The column of tables that says whether the units are accounted for.
@@ -141,15 +139,17 @@ fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliErr
 async fn show_all(client: &Client, global: &GlobalArgs) -> Result<(), CliError> {
     let console = global.console();
     let mut report = AuditReport::new(console);
-    let visit = async |item: &Value| {
-        let ListedName { item } = decode(item)?;
-        // An item may have been deleted since it was listed.
-        if let Some(audit) = client.find(&item_path(&item, "/audit")).await? {
-            report.add(&item, &audit)?;
-        }
-        Ok(())
+    let batches = ItemBatches::of(client).await;
+    let visit = async |reading: ItemReading| {
+        let item = reading.name()?;
+        let audit = match reading.audit {
+            Some(audit) => Some(audit),
+            // An item may have been deleted since it was listed.
+            None => batches.find(&item_path(&item, "/audit")).await?,
+        };
+        Ok(audit.map_or(Ok(()), |audit| report.add(&item, &audit))?)
     };
-    for_each_listed(client, &format!("/v1/items?limit={PAGE_SIZE}"), visit).await?;
+    batches.for_each(&[ItemDetail::Audit], visit).await?;
     let tally = report.print()?;
     let result = tally.verdict();
     if tally.has_written_off {

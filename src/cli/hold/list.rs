@@ -1,7 +1,6 @@
 //! `holdfast hold list`: an item's holds, a buyer's holds, or the sales with units to ship.
 
 use clap::Args;
-use comfy_table::Table;
 use holdfast_client::api::LIST_LIMIT_MAX;
 use holdfast_client::{Client, Reservation};
 use serde::Deserialize;
@@ -9,11 +8,19 @@ use serde_json::Value;
 
 use super::query;
 use crate::CliError;
-use crate::order::view::{as_order, as_row};
+use crate::order::view::as_row;
+use crate::output::Console;
 use crate::output::advice::shell_quote;
-use crate::output::{Console, list_in, present, rows};
+use crate::output::listing::ListPrinter;
 use crate::request::{PageArgs, next_cursor};
 use crate::response::decode;
+
+const ITEM_COLUMNS: [&str; 7] =
+    ["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
+const BUYER_COLUMNS: [&str; 7] =
+    ["id", "item", "state", "quantity", "sold", "region", "expires_at"];
+const OPTIONAL_COLUMNS: [&str; 5] = ["shipped", "came_back", "units", "replaced_by", "reference"];
+const PACKING_COLUMNS: [&str; 5] = ["id", "item", "unshipped", "sold", "buyer"];
 
 #[derive(Debug, Args)]
 pub(crate) struct HoldListArgs {
@@ -48,8 +55,10 @@ struct HoldPageOutline {
 
 impl HoldListArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let mut columns = vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
         let item = self.item.or(self.item_named);
+        if self.unit.is_some() && item.is_none() {
+            return Err(CliError::Usage("--unit needs the item that has the unit".into()));
+        }
         let query = query(&[
             ("item", item.clone()),
             ("buyer", self.buyer),
@@ -58,28 +67,27 @@ impl HoldListArgs {
             ("unshipped", self.unshipped.then(|| "true".to_owned())),
         ]);
         let path = format!("/v1/holds?{query}");
-        let body = if self.unshipped {
-            self.page.joined(client, &path, "holds", LIST_LIMIT_MAX).await?
+        let (columns, optional) = if self.unshipped {
+            (&PACKING_COLUMNS[..], &["reference", "units", "cart"][..])
         } else if item.is_some() {
-            self.page.read(client, &path).await?
-        } else if self.unit.is_some() {
-            return Err(CliError::Usage("--unit needs the item that has the unit".into()));
+            (&ITEM_COLUMNS[..], &OPTIONAL_COLUMNS[..])
         } else {
-            columns.retain(|column| *column != "buyer");
-            columns.insert(1, "item");
-            self.page.joined(client, &path, "holds", LIST_LIMIT_MAX).await?
+            (&BUYER_COLUMNS[..], &OPTIONAL_COLUMNS[..])
         };
-        let holds = list_in(&body);
-        columns.extend(present(holds, &["shipped", "came_back", "units", "replaced_by"]));
-        if holds.iter().any(|hold| as_order(hold).is_some()) {
-            columns.extend(present(holds, &["reference"]));
+        let list = ListPrinter::new(console, None, &[columns, optional].concat());
+        let mut list = list.with_optional(optional);
+        let mut has_order = false;
+        let push = |hold: &Value| {
+            has_order |= hold["order"] == true;
+            let row = || if self.unshipped { packing_row(hold) } else { Ok(as_row(hold)) };
+            list.push_as(hold, || Ok([row()?]))
+        };
+        let rest = self.page.for_each(client, &path, "holds", LIST_LIMIT_MAX, push).await?;
+        if !has_order && !self.unshipped {
+            list.hide("reference");
         }
-        if self.unshipped {
-            let table = packing_list(holds)?;
-            console.data(&body, || table);
-        } else {
-            console.data(&body, || rows(&Vec::from_iter(holds.iter().map(as_row)), &columns));
-        }
+        list.print("holds", &rest)?;
+        let body = Value::Object(rest);
         let HoldPageOutline { omits_old_sales } = decode(&body)?;
         if let Some(item) = item.as_deref().filter(|_| omits_old_sales).map(shell_quote) {
             console.message(&format!(
@@ -96,14 +104,10 @@ impl HoldListArgs {
     }
 }
 
-/// Tabulates sales with the number of units that each has left to ship.
-fn packing_list(sales: &[Value]) -> Result<Table, CliError> {
-    let mut sales = sales.to_vec();
-    for sale in sales.iter_mut().filter(|sale| sale.is_object()) {
-        let Reservation { sold, shipped, came_back, .. } = decode(sale)?;
-        sale["unshipped"] = sold.saturating_add(came_back).saturating_sub(shipped).into();
-    }
-    let mut columns = vec!["id", "item", "unshipped", "sold", "buyer"];
-    columns.extend(present(&sales, &["reference", "units", "cart"]));
-    Ok(rows(&sales, &columns))
+/// Adds the number of units that a sale has left to ship.
+fn packing_row(sale: &Value) -> Result<Value, CliError> {
+    let Reservation { sold, shipped, came_back, .. } = decode(sale)?;
+    let mut row = sale.clone();
+    row["unshipped"] = sold.saturating_add(came_back).saturating_sub(shipped).into();
+    Ok(row)
 }

@@ -3,26 +3,25 @@
 //!
 //! Output begins only after every item was read, so a lost cluster leaves no partial list.
 
-use std::io::{ErrorKind, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use futures_util::{StreamExt, stream};
-use holdfast_client::api::{ItemState, LIST_LIMIT_MAX};
-use holdfast_client::{CallError, Client, ItemInfo, StockRow};
-use holdfast_server::whole_file::write_whole;
+use holdfast_client::api::ItemState;
+use holdfast_client::{Client, ItemInfo, StockRow};
+use holdfast_server::whole_file::write_whole_by;
 use serde_json::{Map, Value};
 
-use super::outline::{decode_item, decode_stock, sells_on_several_shards};
+use super::batches::{ItemBatches, ItemDetail};
+use super::outline::{decode_stock, sells_on_several_shards};
 use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, OMITTED_COLUMN, STOCK_COLUMNS, with_buckets};
 use super::sheet::guard::UserCell;
-use super::shelves::{self, ShelfReading};
-use super::{concurrency, find};
+use super::shelves::ShelfReading;
 use crate::CliError;
 use crate::output::format::counted;
+use crate::output::spool::Spool;
 use crate::output::{Console, progress};
-use crate::request::{availability_path, for_each_listed};
 
 const COUNT_HEADER: [&str; 4] = ["item", "on_hand", "shipped", "revision"];
 /// The number of rare rules, which are the last of [`COLUMNS`].
@@ -42,74 +41,122 @@ pub(crate) struct ExportArgs {
     count: bool,
 }
 
+/// The rows of an export, until all are read.
+struct ExportedRows {
+    names: Vec<&'static str>,
+    /// For each column, whether any row has a value in it.
+    is_used: Vec<bool>,
+    /// The columns that the output has, in its order.
+    shown: Vec<usize>,
+    is_ascii: bool,
+    /// Each row as a JSON array.
+    rows: Spool,
+}
+
 impl ExportArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let (header, rows) = match self.count {
-            true => (COUNT_HEADER.to_vec(), Box::pin(read_count_rows(client, console)).await?),
-            false => with_header(Box::pin(read_rows(client, console)).await?),
+        let batches = ItemBatches::of(client).await;
+        let mut rows = if self.count {
+            Box::pin(read_count_rows(&batches, console)).await?
+        } else {
+            Box::pin(read_rows(&batches, console)).await?
         };
-        let text = match console.is_json() {
-            true => to_json(&header, rows),
-            false => to_csv(&header, &rows, self.delimiter),
+        let mut write = |out: &mut dyn Write| {
+            let mut out = BufWriter::new(out);
+            if console.is_json() {
+                rows.write_json(&mut out)?;
+            } else {
+                rows.write_csv(&mut out, self.delimiter)?;
+            }
+            out.flush()
         };
         if self.file != Path::new("-") {
-            let written = write_whole(&self.file, text.as_bytes(), 0o666);
+            let written = write_whole_by(&self.file, &mut |file| write(file), 0o666);
             return written.map_err(|error| CliError::file(&self.file, error));
         }
-        match std::io::stdout().write_all(text.as_bytes()) {
+        match write(&mut io::stdout().lock()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 }
 
-/// Returns the columns and the rows. [`DETAIL_COLUMNS`], each of the [`OPTIONAL_RULES`] and
-/// [`OMITTED_COLUMN`] are left out if no item has a value in them.
-fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>) {
-    let rules = COLUMNS[1..].iter().map(|column| column.name);
-    let mut header: Vec<_> =
-        ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect();
-    let first = header.len() - OPTIONAL_RULES;
-    header.extend(DETAIL_COLUMNS);
-    // These rules move to the end, so that they shift no column that a script reads by position.
-    let moved = first..header.len();
-    header[moved.clone()].rotate_left(OPTIONAL_RULES);
-    rows.iter_mut().for_each(|row| row[moved.clone()].rotate_left(OPTIONAL_RULES));
-    header.push(OMITTED_COLUMN);
-    let details = first..first + DETAIL_COLUMNS.len();
-    let rules = (details.end..header.len()).rev().map(|at| at..at + 1);
-    for optional in rules.chain([details]) {
-        if rows.iter().all(|row| row[optional.clone()].iter().all(Value::is_null)) {
-            rows.iter_mut().for_each(|row| drop(row.drain(optional.clone())));
-            header.drain(optional);
+impl ExportedRows {
+    fn new(names: Vec<&'static str>) -> ExportedRows {
+        ExportedRows {
+            is_used: vec![false; names.len()],
+            shown: Vec::from_iter(0..names.len()),
+            names,
+            is_ascii: true,
+            rows: Spool::default(),
         }
     }
-    (header, rows)
+
+    fn push(&mut self, row: &[Value]) -> io::Result<()> {
+        for (is_used, value) in self.is_used.iter_mut().zip(row) {
+            *is_used |= !value.is_null();
+        }
+        let line = serde_json::to_string(row)?;
+        self.is_ascii &= line.is_ascii();
+        self.rows.push(&line)
+    }
+
+    /// Leaves out [`DETAIL_COLUMNS`], each of the [`OPTIONAL_RULES`] and [`OMITTED_COLUMN`], if no
+    /// item has a value in them.
+    fn hide_unused_columns(&mut self) {
+        let omitted = self.names.len() - 1;
+        let details = omitted - DETAIL_COLUMNS.len()..omitted;
+        let rare_rules = details.start - OPTIONAL_RULES..details.start;
+        self.shown = Vec::from_iter(0..rare_rules.start);
+        if self.is_used[details.clone()].contains(&true) {
+            self.shown.extend(details);
+        }
+        // The rare rules come last, so that they shift no column that a script reads by position.
+        self.shown.extend(rare_rules.chain([omitted]).filter(|at| self.is_used[*at]));
+    }
+
+    fn write_json(&mut self, out: &mut impl Write) -> io::Result<()> {
+        write!(out, "{{\"items\":[")?;
+        for (number, line) in self.rows.lines()?.enumerate() {
+            let mut row: Vec<Value> = serde_json::from_str(&line?)?;
+            let members = self.shown.iter().map(|at| (self.names[*at].to_owned(), row[*at].take()));
+            let separator = if number == 0 { "" } else { "," };
+            write!(out, "{separator}{}", Value::Object(Map::from_iter(members)))?;
+        }
+        writeln!(out, "]}}")
+    }
+
+    fn write_csv(&mut self, out: &mut impl Write, delimiter: Delimiter) -> io::Result<()> {
+        let delimiter = delimiter.as_str();
+        // Without a byte order mark, Excel assumes the system's code page.
+        let mark = if self.is_ascii { "" } else { "\u{feff}" };
+        let header = Vec::from_iter(self.shown.iter().map(|at| self.names[*at]));
+        writeln!(out, "{mark}{}", header.join(delimiter))?;
+        for line in self.rows.lines()? {
+            let row: Vec<Value> = serde_json::from_str(&line?)?;
+            let cells = Vec::from_iter(self.shown.iter().map(|at| csv_cell(&row[*at])));
+            writeln!(out, "{}", cells.join(delimiter))?;
+        }
+        Ok(())
+    }
 }
 
-async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
-    let bar = progress::bar(0, "items");
-    let mut items = Vec::new();
-    let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
-    for_each_listed(client, &path, async |item: &Value| {
-        let info = decode_item(item)?;
-        let item = with_buckets(item.clone(), &info);
-        let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
-        items.push((omitted_of(&info), info.item, rules));
-        bar.inc_length(1);
-        Ok(())
-    })
-    .await?;
-    let mut rows = Vec::with_capacity(items.len());
-    let reads =
-        stream::iter(items).map(|(omitted, item, rules)| read_row(client, item, rules, omitted));
-    let mut reads = reads.buffered(concurrency(client).await);
-    while let Some(row) = reads.next().await {
-        rows.extend(row?);
-        bar.inc(1);
-    }
-    bar.finish_and_clear();
-    let incomplete = rows.iter().filter(|row| row.last().is_some_and(Value::is_string)).count();
+async fn read_rows(batches: &ItemBatches<'_>, console: Console) -> Result<ExportedRows, CliError> {
+    let rules = COLUMNS[1..].iter().map(|column| column.name);
+    let names = ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules);
+    let mut rows = ExportedRows::new(names.chain(DETAIL_COLUMNS).chain([OMITTED_COLUMN]).collect());
+    let spinner = progress::spinner("reading the items");
+    let mut incomplete = 0;
+    batches
+        .for_each(&[ItemDetail::Availability], async |reading| {
+            // An item may have been deleted since it was listed.
+            let Some(stock) = batches.availability(&reading).await? else { return Ok(()) };
+            let row = row_of(reading.info()?, reading.item, &stock)?;
+            incomplete += usize::from(row.last().is_some_and(Value::is_string));
+            Ok(rows.push(&row)?)
+        })
+        .await?;
+    spinner.finish_and_clear();
     if incomplete > 0 {
         console.message(&format!(
             "note: the list cannot carry all of {}, as its column `{OMITTED_COLUMN}` shows. An \
@@ -117,6 +164,7 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
             counted(incomplete, "item")
         ));
     }
+    rows.hide_unused_columns();
     Ok(rows)
 }
 
@@ -133,64 +181,58 @@ fn omitted_of(item: &ItemInfo) -> Vec<&'static str> {
     properties.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
 }
 
-/// Joins an item's stock and rules. Returns `None` if the item was deleted after it was listed.
-async fn read_row(
-    client: &Client,
-    item: String,
-    rules: Vec<Value>,
-    mut omitted: Vec<&str>,
-) -> Result<Option<Vec<Value>>, CallError> {
-    let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
-    let StockRow { total, on_hand, earmarked, named_units, .. } = decode_stock(&stock)?;
-    let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
-    let first = [Value::from(item), total.into()];
-    let details = DETAIL_COLUMNS.map(|name| match name {
+/// Joins an item's stock and rules.
+fn row_of(info: ItemInfo, item: Value, stock: &Value) -> Result<Vec<Value>, CliError> {
+    let StockRow { total, on_hand, earmarked, named_units, .. } = decode_stock(stock)?;
+    let item = with_buckets(item, &info);
+    let mut omitted = omitted_of(&info);
+    omitted.extend(named_units.then_some("sections"));
+    let mut row = vec![info.item.into(), total.into()];
+    row.extend(STOCK_COLUMNS.map(|name| stock[name].clone()));
+    row.extend(COLUMNS[1..].iter().map(|column| column.read(&item)));
+    row.extend(DETAIL_COLUMNS.map(|name| match name {
         "shipped" if on_hand.is_none() => Value::Null,
         "earmarked" if earmarked == 0 => Value::Null,
         _ => stock[name].clone(),
-    });
-    omitted.extend(named_units.then_some("sections"));
-    let omitted = Value::from((!omitted.is_empty()).then(|| omitted.join(" ")));
-    Ok(Some(
-        first.into_iter().chain(figures).chain(rules).chain(details).chain([omitted]).collect(),
-    ))
+    }));
+    row.push((!omitted.is_empty()).then(|| omitted.join(" ")).into());
+    Ok(row)
 }
 
 /// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.
-async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
-    let spinner = progress::spinner("listing the items");
-    let mut items = Vec::new();
+async fn read_count_rows(
+    batches: &ItemBatches<'_>,
+    console: Console,
+) -> Result<ExportedRows, CliError> {
+    let spinner = progress::spinner("reading the items");
+    let mut rows = ExportedRows::new(COUNT_HEADER.to_vec());
     let mut left_out = 0;
     let mut bundles = 0;
-    let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
-    for_each_listed(client, &path, async |item: &Value| {
-        let info = decode_item(item)?;
-        bundles += usize::from(!info.includes.is_empty());
-        if sells_on_several_shards(&info) {
-            left_out += 1;
-        } else {
-            items.push((info.item, info.revision));
-        }
-        Ok(())
-    })
-    .await?;
-    spinner.finish_and_clear();
-    let names: Vec<&str> = items.iter().map(|(item, _)| item.as_str()).collect();
-    let local = shelves::read_local(client, &names).await?;
-    let mut rows = Vec::with_capacity(items.len());
-    for ((item, revision), figures) in items.into_iter().zip(local) {
-        let figures = match figures.filter(|figures| figures.revision >= revision) {
-            Some(figures) => Some(figures),
-            None => shelves::read_current(client, &item).await?,
-        };
-        match figures {
-            Some(ShelfReading { is_countable: true, on_hand, shipped, revision, .. }) => {
-                rows.push(vec![item.into(), on_hand.into(), shipped.into(), revision.into()]);
+    batches
+        .for_each(&[ItemDetail::Availability], async |reading| {
+            let info = reading.info()?;
+            bundles += usize::from(!info.includes.is_empty());
+            // Reading its stock would need all its shards.
+            if sells_on_several_shards(&info) {
+                left_out += 1;
+                return Ok(());
             }
-            Some(_) => left_out += 1,
-            None => {}
-        }
-    }
+            match ShelfReading::of(batches, &reading).await? {
+                Some(ShelfReading { is_countable: true, on_hand, shipped, revision, .. }) => {
+                    rows.push(&[
+                        info.item.into(),
+                        on_hand.into(),
+                        shipped.into(),
+                        revision.into(),
+                    ])?;
+                }
+                Some(_) => left_out += 1,
+                None => {}
+            }
+            Ok(())
+        })
+        .await?;
+    spinner.finish_and_clear();
     if bundles > 0 {
         console.message(&format!(
             "note: the count of a bundle limits only the bundle (bundles: {bundles}). Count the \
@@ -206,29 +248,6 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
         ));
     }
     Ok(rows)
-}
-
-fn to_json(header: &[&str], rows: Vec<Vec<Value>>) -> String {
-    let objects = rows.into_iter().map(|row| {
-        let mut object = Map::new();
-        object.extend(header.iter().map(|name| (*name).to_owned()).zip(row));
-        Value::Object(object).to_string()
-    });
-    format!("{{\"items\":[{}]}}\n", objects.collect::<Vec<_>>().join(","))
-}
-
-fn to_csv(header: &[&str], rows: &[Vec<Value>], delimiter: Delimiter) -> String {
-    let delimiter = delimiter.as_str();
-    let mut text = header.join(delimiter) + "\n";
-    for row in rows {
-        text += &row.iter().map(csv_cell).collect::<Vec<_>>().join(delimiter);
-        text.push('\n');
-    }
-    // Without a byte order mark, Excel assumes the system's code page.
-    if !text.is_ascii() {
-        text.insert(0, '\u{feff}');
-    }
-    text
 }
 
 /// Quotes by type, which `csv::Writer` cannot: the name `00123` is text, and a total is not.

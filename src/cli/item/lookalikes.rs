@@ -7,14 +7,13 @@ use std::collections::HashMap;
 
 use holdfast_client::Client;
 use holdfast_client::api::LIST_LIMIT_MAX;
-use serde_json::Value;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::CliError;
+use crate::item::batches::ItemBatches;
 use crate::item::outline::ListedName;
 use crate::item::sheet::cells::is_digits;
 use crate::item::sheet::list::SheetRow;
-use crate::request::for_each_listed;
 use crate::response::decode;
 
 /// Cyrillic and Greek letters and some signs, and the Latin letters that they resemble in either
@@ -48,24 +47,27 @@ struct SimilarNames<'a> {
 
 impl<'a> Lookalikes<'a> {
     /// Compares the file's names with each other and with all items of the tenant.
-    pub(super) async fn read(client: &Client, rows: &'a [SheetRow]) -> Result<Self, CliError> {
+    pub(super) async fn read(
+        batches: &ItemBatches<'_>,
+        rows: &'a [SheetRow],
+    ) -> Result<Self, CliError> {
         let mut names = HashMap::with_capacity(rows.len());
         for first_row in rows {
             let similar = SimilarNames { first_row, existing: None };
             names.entry(skeleton(&first_row.item)).or_insert(similar);
         }
-        let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
-        for_each_listed(client, &path, async |item: &Value| {
-            let ListedName { item } = decode(item)?;
-            let name = item.as_str();
-            for spelling in damaged(name).iter().map(String::as_str).chain([name]) {
-                if let Some(similar) = names.get_mut(&skeleton(spelling)) {
-                    similar.existing.get_or_insert_with(|| name.to_owned());
+        batches
+            .for_each(&[], async |reading| {
+                let item = reading.name()?;
+                let name = item.as_str();
+                for spelling in damaged(name).iter().map(String::as_str).chain([name]) {
+                    if let Some(similar) = names.get_mut(&skeleton(spelling)) {
+                        similar.existing.get_or_insert_with(|| name.to_owned());
+                    }
                 }
-            }
-            Ok(())
-        })
-        .await?;
+                Ok(())
+            })
+            .await?;
         Ok(Lookalikes(names))
     }
 

@@ -2,6 +2,7 @@
 
 mod adjustments;
 mod barcodes;
+pub(super) mod batches;
 mod cancel;
 mod collapse;
 mod create;
@@ -32,13 +33,11 @@ mod stock;
 mod waiting;
 
 use clap::{Args, Subcommand};
-use holdfast_client::{Answered, Client};
-use serde::Deserialize;
+use holdfast_client::Client;
 use serde_json::{Map, Value};
 
 use super::output::advice::shell_quote;
 use super::request::{edit_answered, find, item_path};
-use super::tenant::TenantWithLimits;
 use super::{CliError, GlobalArgs};
 use ending::Ending;
 use rules::RuleArgs;
@@ -319,25 +318,6 @@ const DEFINITION: &[&str] = &[
     "sold_retention_ms",
     "ships",
 ];
-
-/// The concurrent calls for the rows of a file. Concurrent writes share a log entry and its sync.
-const CALLS_AT_ONCE: u64 = 64;
-
-/// Returns how many calls to run at once. Under a low rate limit, too many would time out.
-pub(super) async fn concurrency(client: &Client) -> usize {
-    concurrency_of(client.get("/v1/self").await.ok())
-}
-
-/// As [`concurrency`], from the response to `GET /v1/self`.
-pub(super) fn concurrency_of(caller: Option<Answered>) -> usize {
-    calls_per_second(caller).map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE))
-        as usize
-}
-
-/// Returns the tenant's rate limit, if the response to `GET /v1/self` has one.
-fn calls_per_second(caller: Option<Answered>) -> Option<u64> {
-    TenantWithLimits::deserialize(&caller?.body).ok()?.limits.calls_per_second
-}
 
 impl ItemVerb {
     /// Returns whether the verb may take long or ask a question, and shows its own progress.

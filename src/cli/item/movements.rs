@@ -3,17 +3,19 @@
 use clap::Args;
 use holdfast_client::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use holdfast_client::{Client, Movement, MovementPage, path_segment};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::CliError;
-use crate::output::listing::{CsvArgs, csv_header, csv_line};
-use crate::output::{Console, escape_controls, list_in, lost_output, present, rows};
+use crate::output::listing::{CsvArgs, ListPrinter, csv_header, csv_line};
+use crate::output::{Console, escape_controls, lost_output};
 use crate::request::item_path;
 use crate::response::decode;
 
 /// The columns of the CSV. New ones go last, because spreadsheets refer to columns by position.
 const COLUMNS: &str = "at cause detail units after_shipment reason hold buyer reference replaces \
     region bucket available held sold shipped on_hand allowance short";
+const TABLE_COLUMNS: [&str; 9] =
+    ["at", "cause", "units", "bucket", "on_hand", "available", "held", "sold", "hold or reason"];
 
 #[derive(Debug, Args)]
 pub(crate) struct MovementsArgs {
@@ -33,26 +35,30 @@ impl MovementsArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let delimiter = self.format.delimiter(console)?;
         let mut header = delimiter.map(|delimiter| csv_header(COLUMNS.split(' '), delimiter));
-        let mut all = Vec::new();
-        let mut typed = Vec::new();
+        let list = ListPrinter::new(console, None, &TABLE_COLUMNS);
+        let mut list = list.with_optional(&["bucket", "on_hand"]);
+        let mut is_spread = false;
         let mut lacks_units = false;
-        let take = |movements: &[Value], page: MovementPage| {
+        let take = |entries: &[Value], page: MovementPage| {
             lacks_units |= page.movements.iter().any(|movement| movement.change.units.is_none());
+            is_spread |= page.movements.iter().any(|movement| movement.bucket > 0);
             if let Some(delimiter) = delimiter {
-                let lines = movements
-                    .iter()
-                    .map(|movement| csv_line(movement, COLUMNS.split(' '), delimiter));
+                let lines = entries.iter().map(|it| csv_line(it, COLUMNS.split(' '), delimiter));
                 header.take().into_iter().chain(lines).for_each(|line| console.line(&line));
-            } else {
-                all.extend_from_slice(movements);
-                typed.extend(page.movements);
+                return Ok(());
             }
+            let mut pairs = entries.iter().zip(&page.movements);
+            pairs.try_for_each(|(entry, typed)| list.push_as(entry, || Ok([row_of(entry, typed)])))
         };
-        let mut last = self.read_pages(client, take).await?;
+        let last = self.read_pages(client, take).await?;
         let end: MovementPage = decode(&last)?;
         if !self.format.csv {
-            last["movements"] = all.into();
-            console.data(&last, || table_of(list_in(&last["movements"]), &typed));
+            let mut rest: Map<String, Value> = decode(&last)?;
+            rest.remove("movements");
+            if !is_spread {
+                list.hide("bucket");
+            }
+            list.print("movements", &rest)?;
         }
         if let Some(cursor) = end.next_cursor.as_ref().filter(|_| lost_output().is_none()) {
             console.message(&format!("older movements may follow: add --cursor {cursor}"));
@@ -69,7 +75,7 @@ impl MovementsArgs {
     async fn read_pages(
         &self,
         client: &Client,
-        mut take: impl FnMut(&[Value], MovementPage),
+        mut take: impl FnMut(&[Value], MovementPage) -> Result<(), CliError>,
     ) -> Result<Value, CliError> {
         let usual = if self.format.csv { u64::MAX } else { LIST_LIMIT_DEFAULT.into() };
         let mut left = self.limit.unwrap_or(usual);
@@ -84,7 +90,7 @@ impl MovementsArgs {
             };
             let mut typed: MovementPage = decode(&page)?;
             cursor = typed.next_cursor.take();
-            take(movements, typed);
+            take(movements, typed)?;
             left = left.saturating_sub(movements.len() as u64);
             if left == 0 || cursor.is_none() || lost_output().is_some() {
                 return Ok(page);
@@ -106,30 +112,23 @@ fn gap_of(last: &MovementPage, lacks_units: bool) -> Option<String> {
     Some(format!("the rows may not add up to the item's figures: {cause}"))
 }
 
-fn table_of(raw: &[Value], movements: &[Movement]) -> comfy_table::Table {
-    let is_spread = movements.iter().any(|movement| movement.bucket > 0);
-    let row = |(raw, movement): (&Value, &Movement)| {
-        let kind = match movement.change.detail.as_deref() {
-            Some("move") => " (move)",
-            _ if movement.after_shipment => " after shipment",
-            _ => "",
-        };
-        let detail = match movement.change.detail.as_deref() {
-            Some("forgotten") if movement.change.units > Some(0) => Some("old sale came back"),
-            Some("forgotten") => Some("old sales counted as shipped"),
-            detail => detail,
-        };
-        let notes = [movement.hold.as_deref(), movement.change.reason.as_deref(), detail];
-        let mut notes = notes.into_iter().flatten();
-        let mut row = raw.clone();
-        row["cause"] = json!(format!("{}{kind}", movement.change.cause));
-        row["units"] = json!(movement.change.units.map(|units| format!("{units:+}")));
-        row["hold or reason"] = json!(notes.find(|note| !note.is_empty()).map(escape_controls));
-        row["bucket"] = json!(is_spread.then_some(movement.bucket));
-        row
+fn row_of(raw: &Value, movement: &Movement) -> Value {
+    let kind = match movement.change.detail.as_deref() {
+        Some("move") => " (move)",
+        _ if movement.after_shipment => " after shipment",
+        _ => "",
     };
-    let list: Vec<Value> = raw.iter().zip(movements).map(row).collect();
-    let optional = present(&list, &["bucket", "on_hand"]);
-    let figures = ["available", "held", "sold", "hold or reason"];
-    rows(&list, &[&["at", "cause", "units"], &optional[..], &figures].concat())
+    let detail = match movement.change.detail.as_deref() {
+        Some("forgotten") if movement.change.units > Some(0) => Some("old sale came back"),
+        Some("forgotten") => Some("old sales counted as shipped"),
+        detail => detail,
+    };
+    let notes = [movement.hold.as_deref(), movement.change.reason.as_deref(), detail];
+    let mut notes = notes.into_iter().flatten();
+    let mut row = raw.clone();
+    row["cause"] = json!(format!("{}{kind}", movement.change.cause));
+    row["units"] = json!(movement.change.units.map(|units| format!("{units:+}")));
+    row["hold or reason"] = json!(notes.find(|note| !note.is_empty()).map(escape_controls));
+    row["bucket"] = json!(movement.bucket);
+    row
 }

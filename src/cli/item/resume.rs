@@ -23,9 +23,9 @@ use super::mode::{self, REPEAT_PAUSE, STAYS_PAUSED};
 use super::outline::ForcedPause;
 use super::sheet::table::{TableFormat, TableRow, read_table};
 use super::sheet::{Sheet, SheetError};
-use super::{CALLS_AT_ONCE, concurrency_of};
 use crate::output::format::counted;
 use crate::output::{Console, advice, escape_controls, progress};
+use crate::pace::{CALLS_AT_ONCE, CallPace};
 use crate::request::{item_path, repeatable};
 use crate::{CliError, GlobalArgs, audit};
 
@@ -192,7 +192,7 @@ async fn resume_rows<'a>(
         let call = move |row: &&'a ResumeRow| Ok(Box::pin(Rc::clone(&caller).resume(row)));
         Ok::<_, CliError>(stream::iter(rows).map(call))
     });
-    let mut outcomes = pin!(calls.try_flatten().try_buffer_unordered(CALLS_AT_ONCE as usize));
+    let mut outcomes = pin!(calls.try_flatten().try_buffer_unordered(CALLS_AT_ONCE));
     // Rows of one dead shard can occupy every call for one timeout. The next rows then succeed.
     let silence_max = Duration::from_millis(global.timeout_ms) * 3 / 2;
     let mut answered_at = now();
@@ -234,7 +234,7 @@ impl TenantCaller {
         let client = GlobalArgs { tenant: row.tenant.clone(), ..global.clone() }.client()?;
         let calls = match client.get("/v1/self").await {
             Err(error @ CallError::Unavailable(_)) => return Err(error.into()),
-            caller => concurrency_of(caller.ok()),
+            caller => CallPace::of_caller(caller.ok()).calls_at_once(),
         };
         Ok(TenantCaller { client, permits: Semaphore::new(calls) })
     }

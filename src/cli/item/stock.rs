@@ -5,17 +5,24 @@ use std::collections::BTreeSet;
 use clap::Args;
 use holdfast_client::api::LIST_LIMIT_MAX;
 use holdfast_client::{Client, path_segment};
-use serde_json::{Value, json};
+use serde_json::Map;
 use unicode_normalization::UnicodeNormalization;
 
 use super::outline::ListedName;
 use crate::CliError;
-use crate::output::{Console, present, rows};
+use crate::output::Console;
+use crate::output::listing::ListPrinter;
 use crate::request::for_each_listed;
 use crate::response::decode;
 
 /// The names in one request. So many of the longest fit the 8 KiB that proxies allow a URL.
 const NAMES_AT_ONCE: usize = 20;
+const COLUMNS: [&str; 6] = ["item", "state", "available", "held", "sold", "total"];
+const OPTIONAL_COLUMNS: [&str; 6] =
+    ["on_request", "shipped", "on_hand", "allowance", "short", "revision"];
+/// The figures that explain an `available` below the total less the held and sold units. A table
+/// shows each only if some item has such units.
+const RESERVES: [&str; 3] = ["earmarked", "in_transit", "waiting"];
 
 #[derive(Debug, Args)]
 pub(crate) struct StockArgs {
@@ -42,25 +49,20 @@ impl StockArgs {
         let by_prefix = self.prefix.as_deref().map(path_segment);
         let by_prefix = by_prefix.map(|prefix| format!("prefix={prefix}&limit={LIST_LIMIT_MAX}"));
         let region = region_query(self.region.as_deref());
-        let mut items: Vec<Value> = Vec::new();
+        let optional = [&OPTIONAL_COLUMNS[..], &RESERVES, &["limited_by"]].concat();
+        let list = ListPrinter::new(console, None, &[&COLUMNS[..], &optional].concat());
+        let mut list = list.with_optional(&optional);
+        let mut unused = Vec::from(RESERVES);
         for query in by_name.chain(by_prefix) {
             for_each_listed(client, &format!("/v1/stock?{query}{region}"), async |item| {
-                items.push(item.clone());
-                Ok(())
+                seen.remove(&decode::<ListedName>(item)?.item);
+                unused.retain(|figure| item[figure].as_u64() <= Some(0));
+                list.push(item)
             })
             .await?;
         }
-        let mut columns = vec!["item", "state", "available", "held", "sold", "total"];
-        let optional = ["on_request", "shipped", "on_hand", "allowance", "short", "revision"];
-        columns.extend(present(&items, &optional));
-        // These figures explain an `available` below the total less the held and sold units.
-        let is_used = |name: &&str| items.iter().any(|item| item[name].as_u64() > Some(0));
-        columns.extend(["earmarked", "in_transit", "waiting"].into_iter().filter(is_used));
-        columns.extend(present(&items, &["limited_by"]));
-        console.data(&json!({"items": items}), || rows(&items, &columns));
-        for item in &items {
-            seen.remove(&decode::<ListedName>(item)?.item);
-        }
+        unused.into_iter().for_each(|figure| list.hide(figure));
+        list.print("items", &Map::new())?;
         names.retain(|name| seen.contains(name));
         if names.is_empty() {
             return Ok(());

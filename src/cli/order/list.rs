@@ -1,14 +1,18 @@
 //! `holdfast order list`: the newest orders, the paid ones by item and time, or the pick list.
 
+use std::io;
+
 use clap::Args;
 use holdfast_client::{Client, PAGE_ORDERS_MAX, Reservation, path_segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::view::{line_row, note_undeliverable, order_row};
+use super::view::{line_row, order_row, undeliverable_note};
 use crate::CliError;
+use crate::output::Console;
 use crate::output::format::counted;
-use crate::output::{Console, present, rows};
+use crate::output::listing::ListPrinter;
+use crate::output::spool::Spool;
 use crate::request::{PageArgs, next_cursor};
 use crate::response::decode;
 use crate::sales::SoldRange;
@@ -30,10 +34,14 @@ pub(crate) struct OrderListArgs {
     page: PageArgs,
 }
 
-/// The joined pages of `GET /v1/orders`.
+const ORDER_COLUMNS: [&str; 8] =
+    ["id", "state", "buyer", "reference", "placed_at", "expires_at", "sold_at", "lines"];
+const PICK_COLUMNS: &str =
+    "id reference buyer line_count unit_count item to_ship units included short";
+
+/// The members of a page of `GET /v1/orders` that say what the list lacks.
 #[derive(Deserialize)]
-struct OrderListView {
-    orders: Vec<Reservation>,
+struct OrderPageOutline {
     #[serde(default)]
     omits_old_sales: bool,
     #[serde(default)]
@@ -48,13 +56,13 @@ impl OrderListArgs {
         };
         let item = self.item.map_or_default(|item| format!("&item={}", path_segment(&item)));
         let path = format!("/v1/orders?{filter}{item}{}", self.range.query());
-        let body = self.page.joined(client, &path, "orders", PAGE_ORDERS_MAX).await?;
-        let OrderListView { orders, omits_old_sales, single_holds } = decode(&body)?;
-        if self.unshipped {
-            print_picks(console, &body, &orders);
+        let page = self.page;
+        let rest = if self.unshipped {
+            print_picks(client, console, page, &path).await?
         } else {
-            print_orders(console, &body, &orders);
-        }
+            print_orders(client, console, page, &path).await?
+        };
+        let OrderPageOutline { omits_old_sales, single_holds } = decode(&rest)?;
         if single_holds > 0 {
             let holds = counted(single_holds, "paid single hold");
             console.message(&format!(
@@ -67,34 +75,58 @@ impl OrderListArgs {
                  --item and --sold-from list filed ones too",
             );
         }
-        if let Some(next) = next_cursor(&body) {
+        if let Some(next) = next_cursor(&rest) {
             console.message(&format!("more: --cursor {next}"));
         }
         Ok(())
     }
 }
 
-fn print_orders(console: Console, body: &Value, orders: &[Reservation]) {
-    let orders = Vec::from_iter(orders.iter().map(order_row));
-    let mut columns = vec!["id", "state", "buyer"];
-    columns.extend(present(&orders, &["reference"]));
-    columns.push("placed_at");
-    columns.extend(present(&orders, &["expires_at", "sold_at"]));
-    columns.push("lines");
-    console.data(body, || rows(&orders, &columns));
+/// Returns the other members of the last page.
+async fn print_orders(
+    client: &Client,
+    console: Console,
+    page: PageArgs,
+    path: &str,
+) -> Result<Value, CliError> {
+    let list = ListPrinter::new(console, None, &ORDER_COLUMNS);
+    let mut list = list.with_optional(&["reference", "expires_at", "sold_at"]);
+    let push = |order: &Value| list.push_as(order, || Ok([order_row(&decode(order)?)]));
+    let rest = page.for_each(client, path, "orders", PAGE_ORDERS_MAX, push).await?;
+    list.print("orders", &rest)?;
+    Ok(rest.into())
 }
 
-fn print_picks(console: Console, body: &Value, orders: &[Reservation]) {
-    let picks = Vec::from_iter(orders.iter().flat_map(pick_rows));
-    let mut columns =
-        vec!["id", "reference", "buyer", "line_count", "unit_count", "item", "to_ship"];
-    columns.extend(present(&picks, &["units", "included", "short"]));
-    console.data(body, || rows(&picks, &columns));
-    orders.iter().for_each(|order| note_undeliverable(console, order));
-    if let waiting @ 1.. = orders.iter().filter(|order| order.short > 0).count() {
+/// As [`print_orders`], for the pick list.
+async fn print_picks(
+    client: &Client,
+    console: Console,
+    page: PageArgs,
+    path: &str,
+) -> Result<Value, CliError> {
+    let list = ListPrinter::new(console, None, &Vec::from_iter(PICK_COLUMNS.split(' ')));
+    let mut list = list.with_optional(&["units", "included", "short"]);
+    // Each note as a JSON string.
+    let mut notes = Spool::default();
+    let mut waiting = 0;
+    let push = |entry: &Value| {
+        let order: Reservation = decode(entry)?;
+        waiting += usize::from(order.short > 0);
+        if let Some(note) = undeliverable_note(&order) {
+            notes.push(&json!(note).to_string())?;
+        }
+        list.push_as(entry, || Ok(pick_rows(&order)))
+    };
+    let rest = page.for_each(client, path, "orders", PAGE_ORDERS_MAX, push).await?;
+    list.print("orders", &rest)?;
+    for note in notes.lines()? {
+        console.message(&serde_json::from_str::<String>(&note?).map_err(io::Error::from)?);
+    }
+    if waiting > 0 {
         let orders = counted(waiting, "order");
         console.message(&format!("note: {orders} should wait, because units are `short`"));
     }
+    Ok(rest.into())
 }
 
 /// Returns a row for each line to pack. An order with an erased or a distant line may have none,

@@ -49,16 +49,17 @@ pub(crate) fn print_hold(console: Console, hold: &Value) {
                 .message("some lines are missing: never placed, forgotten, or of a deleted item");
         }
     }
-    note_undeliverable(console, &order);
+    if let Some(note) = undeliverable_note(&order) {
+        console.message(&note);
+    }
 }
 
 /// Names the paid units whose item was deleted before they shipped.
-pub(super) fn note_undeliverable(console: Console, order: &Reservation) {
+pub(super) fn undeliverable_note(order: &Reservation) -> Option<String> {
     let goods = listed(order.undeliverable.iter().map(|it| format!("{}={}", it.item, it.quantity)));
-    if !goods.is_empty() {
-        let id = &order.id;
-        console.message(&format!("note: {id} has paid, unshipped units of deleted items: {goods}"));
-    }
+    let id = &order.id;
+    (!goods.is_empty())
+        .then(|| format!("note: {id} has paid, unshipped units of deleted items: {goods}"))
 }
 
 /// Prints an order and its exchanges. With `--json`, those are the member `exchanges`.

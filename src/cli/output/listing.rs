@@ -2,6 +2,8 @@
 //!
 //! Nothing is printed before the list is complete, so a failure never leaves a shorter one.
 
+use std::borrow::Borrow;
+
 use clap::Args;
 use serde_json::{Map, Value};
 
@@ -36,46 +38,80 @@ impl CsvArgs {
 pub(crate) struct ListPrinter {
     console: Console,
     delimiter: Option<Delimiter>,
-    columns: &'static [&'static str],
-    /// For each column, whether a table shows it: some row has a value other than false.
-    is_used: Vec<bool>,
+    columns: Vec<ListColumn>,
     table: LongTable,
     lines: Spool,
 }
 
+struct ListColumn {
+    name: &'static str,
+    /// Whether a table shows it: it is required, or some row has a value other than false.
+    is_shown: bool,
+}
+
 impl ListPrinter {
+    /// Begins a list whose table shows only the columns that some row uses.
     pub(crate) fn new(
         console: Console,
         delimiter: Option<Delimiter>,
-        columns: &'static [&'static str],
+        columns: &[&'static str],
     ) -> ListPrinter {
-        let is_used = vec![false; columns.len()];
+        let columns = columns.iter().map(|name| ListColumn { name, is_shown: false }).collect();
         let table = LongTable::default();
-        ListPrinter { console, delimiter, columns, is_used, table, lines: Spool::default() }
+        ListPrinter { console, delimiter, columns, table, lines: Spool::default() }
     }
 
-    pub(crate) fn push(&mut self, row: &Value) -> Result<(), CliError> {
+    /// Lets the table show every column but these, also if no row uses it.
+    pub(crate) fn with_optional(mut self, optional: &[&str]) -> ListPrinter {
+        for column in &mut self.columns {
+            column.is_shown = !optional.contains(&column.name);
+        }
+        self
+    }
+
+    pub(crate) fn push(&mut self, entry: &Value) -> Result<(), CliError> {
+        self.push_as(entry, || Ok([entry]))
+    }
+
+    /// Adds an entry, which a table shows as `rows`.
+    pub(crate) fn push_as<Rows: IntoIterator<Item: Borrow<Value>>>(
+        &mut self,
+        entry: &Value,
+        rows: impl FnOnce() -> Result<Rows, CliError>,
+    ) -> Result<(), CliError> {
         if let Some(delimiter) = self.delimiter {
-            return Ok(self.lines.push(&csv_line(row, self.columns.iter().copied(), delimiter))?);
+            let line = csv_line(entry, self.columns.iter().map(|it| it.name), delimiter);
+            return Ok(self.lines.push(&line)?);
         }
         if self.console.is_json() {
-            return Ok(self.lines.push(&row.to_string())?);
+            return Ok(self.lines.push(&entry.to_string())?);
         }
-        let text = |column: &&str| match row[column].as_bool() {
-            Some(true) => "yes".to_owned(),
-            Some(false) => String::new(),
-            None => cell(&row[column]),
-        };
-        let cells = Vec::from_iter(self.columns.iter().map(text));
-        self.is_used.iter_mut().zip(&cells).for_each(|(is_used, it)| *is_used |= !it.is_empty());
-        Ok(self.table.push(&cells)?)
+        for row in rows()? {
+            let cells = self.columns.iter_mut().map(|column| {
+                let value = &row.borrow()[column.name];
+                let text = match value.as_bool() {
+                    Some(true) => "yes".to_owned(),
+                    Some(false) => String::new(),
+                    None => cell(value),
+                };
+                column.is_shown |= !text.is_empty();
+                text
+            });
+            self.table.push(&Vec::from_iter(cells))?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a column out of the table, whatever its rows have.
+    pub(crate) fn hide(&mut self, name: &str) {
+        self.columns.iter_mut().filter(|it| it.name == name).for_each(|it| it.is_shown = false);
     }
 
     /// Prints the list. In JSON it is the member `list`, beside the members of `rest`.
     pub(crate) fn print(mut self, list: &str, rest: &Map<String, Value>) -> Result<(), CliError> {
         let console = self.console;
         if let Some(delimiter) = self.delimiter {
-            console.line(&csv_header(self.columns.iter().copied(), delimiter));
+            console.line(&csv_header(self.columns.iter().map(|it| it.name), delimiter));
             for line in self.lines.lines()? {
                 console.line(&line?);
             }
@@ -88,10 +124,9 @@ impl ListPrinter {
             console.line(&format!("{}}}", String::from_iter(rest)));
             return Ok(());
         }
-        let is_empty = !self.is_used.contains(&true);
-        let shown = self.columns.iter().zip(self.is_used);
-        let header =
-            Vec::from_iter(shown.map(|(name, is_used)| (is_used || is_empty).then_some(*name)));
+        let is_empty = self.columns.iter().all(|column| !column.is_shown);
+        let shown = self.columns.iter().map(|it| (it.is_shown || is_empty).then_some(it.name));
+        let header = Vec::from_iter(shown);
         Ok(self.table.render(&header, width::of_terminal(), |text| console.line(text))?)
     }
 }

@@ -14,8 +14,16 @@ use serde_json::{Map, Value};
 
 /// Reads a body, and leaves it intact for `--json`.
 pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, CallError> {
-    T::deserialize(body)
-        .map_err(|e| CallError::Invalid(format!("the response is not a Holdfast node's: {e}")))
+    T::deserialize(body).map_err(foreign)
+}
+
+/// As [`decode`], and moves the values out of the body.
+pub(super) fn take<T: DeserializeOwned>(body: &mut Value) -> Result<T, CallError> {
+    T::deserialize(body.take()).map_err(foreign)
+}
+
+fn foreign(error: serde_json::Error) -> CallError {
+    CallError::Invalid(format!("the response is not a Holdfast node's: {error}"))
 }
 
 /// One result of a batch of holds or of adjustments. The default stands for a missing result.

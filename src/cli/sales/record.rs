@@ -18,7 +18,8 @@ use serde_json::json;
 
 use super::check::{check, check_failure};
 use super::recorder::{RowProgress, RowState, SalesRecorder, items_of};
-use crate::item::outline::{find_item, read_stock};
+use crate::item::batches::{ItemBatches, ItemDetail};
+use crate::item::outline::find_item;
 use crate::json::without_nulls;
 use crate::output::format::counted;
 use crate::output::{Console, escape_controls};
@@ -99,7 +100,8 @@ impl RecordArgs {
             let sold =
                 repeatable(Box::pin(record_one(&client, &sale, further, console))).await??.body;
             console.object(&sold);
-            return warn_of_deficits(&client, items_of(&decode(&sold)?).collect(), console).await;
+            let items = items_of(&decode(&sold)?).collect();
+            return warn_of_deficits(&ItemBatches::of(&client).await, items, console).await;
         };
         let own = tenant_of(&client).await?;
         let sales = read_sales(file, global.tenant.as_deref().unwrap_or(&own), console)?;
@@ -175,22 +177,27 @@ async fn record_one(
 
 /// Names the items that have promised more units than their stock and allowance cover.
 async fn warn_of_deficits(
-    client: &Client,
+    batches: &ItemBatches<'_>,
     items: BTreeSet<String>,
     console: Console,
 ) -> Result<(), CliError> {
-    for item in items {
-        let stock = read_stock(client, &item).await?;
-        let lacking = stock.short.unwrap_or(0);
-        if let short @ 1.. = lacking.saturating_sub_signed(stock.allowance.unwrap_or(0).max(0)) {
-            console.message(&format!(
-                "warning: {item:?} is short of {short}, and has {} in unpaid holds. Before you \
+    let names = items.iter().map(String::as_str);
+    batches
+        .for_each_named(names, &[ItemDetail::Availability], async |reading| {
+            let stock = batches.stock(&reading).await?;
+            let item = &stock.item;
+            let lacking = stock.short.unwrap_or(0);
+            if let short @ 1.. = lacking.saturating_sub_signed(stock.allowance.unwrap_or(0).max(0))
+            {
+                console.message(&format!(
+                    "warning: {item:?} is short of {short}, and has {} in unpaid holds. Before you \
                  resume it, add its stock or release those holds",
-                stock.held
-            ));
-        }
-    }
-    Ok(())
+                    stock.held
+                ));
+            }
+            Ok(())
+        })
+        .await
 }
 
 /// Records all sales, and stops at a failure that the remaining ones would meet too.
@@ -203,50 +210,63 @@ async fn record_all(
     sales.iter().for_each(|sale| tenants.entry(&sale.scope.name.tenant).or_default().push(sale));
     for (tenant, sales) in tenants {
         let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.bulk_client()?;
-        let items = SalesRecorder::run(&client, &sales, rows).await?;
-        warn_of_deficits(&client, items, global.console()).await?;
-        mark_missing_regions(&client, &sales, rows).await?;
-        warn_of_floors(&client, &sales, rows, global.console()).await?;
+        let batches = ItemBatches::of(&client).await;
+        let items = SalesRecorder::run(&client, &batches.pace, &sales, rows).await?;
+        warn_of_deficits(&batches, items, global.console()).await?;
+        mark_missing_regions(&batches, &sales, rows).await?;
+        warn_of_floors(&batches, &sales, rows, global.console()).await?;
     }
     Ok(())
 }
 
 /// Names the items of refused rows whose free units may lie in the floors of other regions.
 async fn warn_of_floors(
-    client: &Client,
+    batches: &ItemBatches<'_>,
     sales: &[&PaidSale],
     rows: &BTreeMap<usize, RowProgress>,
     console: Console,
 ) -> Result<(), CliError> {
     let is_refused = |row| matches!(rows.get(&row).map(|it| &it.state), Some(RowState::Refused(_)));
     let refused = sales.iter().filter(|sale| is_refused(sale.row));
-    for item in BTreeSet::from_iter(refused.map(|sale| &sale.scope.name.item)) {
-        let Some(found) = find_item(client, item).await? else { continue };
-        if found.regions.len() > 1 && found.regions.values().any(|region| region.floor > 0) {
-            console.message(&format!(
+    let names = BTreeSet::from_iter(refused.map(|sale| sale.scope.name.item.as_str()));
+    batches
+        .for_each_named(names, &[], async |reading| {
+            let found = reading.info()?;
+            let item = &found.item;
+            if found.regions.len() > 1 && found.regions.values().any(|region| region.floor > 0) {
+                console.message(&format!(
                 "warning: a sale of {item:?} cannot take the units of another region's floor. If \
                  its row lacks units, repeat the lost deliveries, or else lower the floors with \
                  `holdfast item regions`. Then repeat this command"
             ));
-        }
-    }
-    Ok(())
+            }
+            Ok(())
+        })
+        .await
 }
 
 /// Marks the rows that were just recorded without a region, on an item that has several.
 async fn mark_missing_regions(
-    client: &Client,
+    batches: &ItemBatches<'_>,
     sales: &[&PaidSale],
     rows: &mut BTreeMap<usize, RowProgress>,
 ) -> Result<(), CliError> {
-    let mut has_regions = BTreeMap::new();
-    for sale in sales.iter().filter(|sale| sale.lacks_region() && !sale.is_refunded) {
-        let Some(row) = rows.get_mut(&sale.row).filter(|row| row.has_changed) else { continue };
-        let item = &sale.scope.name.item;
-        if !has_regions.contains_key(item) {
-            has_regions.insert(item, default_among_several(client, item).await?.is_some());
-        }
-        row.lacks_region = has_regions[item];
+    let has_changed = |sale: &PaidSale| rows.get(&sale.row).is_some_and(|row| row.has_changed);
+    let recorded =
+        sales.iter().filter(|it| it.lacks_region() && !it.is_refunded && has_changed(it));
+    let recorded = Vec::from_iter(recorded);
+    let names = BTreeSet::from_iter(recorded.iter().map(|sale| sale.scope.name.item.as_str()));
+    let mut with_regions = BTreeSet::new();
+    batches
+        .for_each_named(names, &[], async |reading| {
+            let found = reading.info()?;
+            with_regions.extend((found.regions.len() > 1).then_some(found.item));
+            Ok(())
+        })
+        .await?;
+    for sale in recorded {
+        rows.entry(sale.row).or_default().lacks_region =
+            with_regions.contains(&sale.scope.name.item);
     }
     Ok(())
 }

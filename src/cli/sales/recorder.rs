@@ -12,8 +12,8 @@ use http::Method;
 
 use super::check::{RowGroup, check, check_failure, groups};
 use crate::CliError;
-use crate::item::concurrency_of;
 use crate::output::{advice, progress};
+use crate::pace::CallPace;
 use crate::request::invalid_field;
 use crate::response::decode;
 
@@ -56,7 +56,7 @@ enum RecordPass {
 
 pub(super) struct SalesRecorder<'a> {
     client: &'a Client,
-    concurrency: usize,
+    pace: &'a CallPace,
     sales: HashMap<usize, &'a PaidSale>,
     queue: SeatQueue,
     rows: &'a mut BTreeMap<usize, RowProgress>,
@@ -68,6 +68,7 @@ impl<'a> SalesRecorder<'a> {
     /// Records `sales`, and notes their results in `rows`. Returns the items of the new sales.
     pub(super) async fn run(
         client: &'a Client,
+        pace: &'a CallPace,
         sales: &[&'a PaidSale],
         rows: &'a mut BTreeMap<usize, RowProgress>,
     ) -> Result<BTreeSet<String>, CliError> {
@@ -75,10 +76,9 @@ impl<'a> SalesRecorder<'a> {
         let open = groups(sales);
         let queue = SeatQueue::of(sales.iter().copied());
         let may_wait = sales.iter().any(|it| it.predecessor.is_some() || !it.seats.is_empty());
-        let concurrency = concurrency_of(client.get("/v1/self").await.ok());
         let sales = sales.iter().map(|sale| (sale.row, *sale)).collect();
         let mut recorder =
-            SalesRecorder { client, concurrency, sales, queue, rows, items: BTreeSet::new() };
+            SalesRecorder { client, pace, sales, queue, rows, items: BTreeSet::new() };
         recorder.pass(&open, RecordPass::Quick).await?;
         recorder.pass(&open, RecordPass::Plain).await?;
         let mut done = None;
@@ -207,15 +207,15 @@ impl<'a> SalesRecorder<'a> {
         calls: Vec<SaleCallBody>,
         missing: &HashSet<usize>,
     ) -> Result<(), CallError> {
-        let client = self.client;
+        let SalesRecorder { client, pace, .. } = *self;
         let mut queues = BTreeMap::<_, Vec<_>>::new();
         for call in calls {
             let purchase = call.rows.first().map(|row| self.sales[row].purchase());
             queues.entry(purchase).or_default().push(call);
         }
-        let queues = queues.into_values().map(|calls| Box::pin(send_in_order(client, calls)));
+        let queues = queues.into_values().map(|calls| Box::pin(send_in_order(client, pace, calls)));
         let mut results =
-            stream::iter(queues).buffer_unordered(self.concurrency).flat_map(stream::iter);
+            stream::iter(queues).buffer_unordered(pace.calls_at_once()).flat_map(stream::iter);
         while let Some((call, result)) = results.next().await {
             match result {
                 Ok(answer) => {
@@ -246,11 +246,13 @@ impl<'a> SalesRecorder<'a> {
 
 async fn send_in_order(
     client: &Client,
+    pace: &CallPace,
     calls: Vec<SaleCallBody>,
 ) -> Vec<(SaleCallBody, Result<Answered, CallError>)> {
     let mut results = Vec::new();
     for call in calls {
         let SaleCallBody { path, key, body, .. } = &call;
+        pace.wait_for(1).await;
         let result =
             client.send(Method::POST, path, Some(body), key.as_deref(), client.deadline()).await;
         let is_unanswered = !matches!(result, Ok(_) | Err(CallError::Refused(_)));

@@ -17,10 +17,10 @@ use holdfast_server::clock::WallClock;
 use holdfast_server::whole_file::write_whole;
 use serde_json::{Value, json};
 
-use crate::item::concurrency;
 use crate::item::outline::{ListedName, decode_item, decode_stock};
 use crate::output::format::counted;
 use crate::output::{list_in, progress, table};
+use crate::pace::CallPace;
 use crate::request::{for_each_listed, for_each_page, item_path};
 use crate::response::decode;
 use crate::{CliError, GlobalArgs};
@@ -161,7 +161,7 @@ impl TenantExport {
         visit: impl AsyncFn(&Value) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         let spinner = progress::spinner(format!("exporting the {what}"));
-        let at_once = concurrency(&self.client).await;
+        let at_once = CallPace::of(&self.client).await.calls_at_once();
         let mut done = 0;
         for_each_page(&self.client, &format!("{list}limit={LIST_LIMIT_MAX}"), async |page| {
             let entries = stream::iter(list_in(page)).map(Ok);

@@ -262,6 +262,10 @@ routes! {
         => access::removal::{delete, delete_doc};
     FreeTenant POST "/admin/v1/tenants/{tenant}/free" free_tenant Cluster(OPERATE)
         => access::removal::{free, free_doc};
+    ReadItems GET "/v1/items:batch" read_items Tenant(READ)
+        => items::reading_batch::{read, read_doc};
+    BatchItems POST "/v1/items:batch" batch_items Tenant(CONFIGURE)
+        => items::definition_batch::{run, run_doc};
 }
 
 /// The path under `/v1/orders/{id}` of a call on a hold.
@@ -295,13 +299,13 @@ impl Route {
 
     /// Returns whether the request is a list of operations.
     pub(crate) fn is_batch(self) -> bool {
-        matches!(self, Route::BatchHolds | Route::BatchAdjustments)
+        matches!(self, Route::BatchHolds | Route::BatchAdjustments | Route::BatchItems)
     }
 
     /// Returns whether the request, or each operation in it, has an idempotency key.
     pub(crate) fn has_keys(self) -> bool {
         advice::action_of(self).is_some_and(HoldAction::has_key)
-            || self.is_batch()
+            || matches!(self, Route::BatchHolds | Route::BatchAdjustments)
             || matches!(self, Route::AdjustItem | Route::AdjustItems | Route::MoveStock)
     }
 }

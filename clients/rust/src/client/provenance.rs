@@ -69,6 +69,8 @@ fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]
         ("items", _, Some("transfers")) if is_read => &["\"transfers\""],
         ("items", _, Some("transfers")) => &["\"accepted\""],
         ("catalog" | "sold-out" | "sales-report", ..) => &["\"items\""],
+        ("items:batch", ..) if is_read => &["\"items\""],
+        ("items:batch", ..) => &["\"results\""],
         ("sales:check", ..) => &["\"calls\""],
         ("sales-history", ..) => &["\"minutes\""],
         ("self", ..) => &["\"tenant\""],

@@ -15,13 +15,13 @@ use holdfast_ledger::fold_reason;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::CliError;
-use crate::item::concurrency;
 use crate::item::includes::unchanged_parts;
 use crate::item::outline::{find_item, has_regions, parts_of};
 use crate::item::sheet::delivery::DeliveryRow;
 use crate::output::advice::shell_quote;
 use crate::output::format::listed;
 use crate::output::progress;
+use crate::pace::CallPace;
 use crate::request::{fetch_as, item_path};
 
 /// The adjustments of an item that outlive their keys even without history.
@@ -111,7 +111,7 @@ impl<'a> DeliveryHistory<'a> {
         let names = rows.iter().map(|row| row.item.as_str());
         let items = Vec::from_iter(names.filter(|item| seen.insert(*item)));
         let bar = progress::bar(items.len() as u64, "items");
-        let at_once = concurrency(client).await;
+        let at_once = CallPace::of(client).await.calls_at_once();
         let reads = stream::iter(&items).map(|item| Box::pin(begin_trace(client, item, reason)));
         let mut traces: Vec<DeliveryTrace> = reads.buffered(at_once).try_collect().await?;
         while let open @ 1.. = traces.iter().filter(|trace| trace.next.is_some()).count() {

@@ -7,13 +7,13 @@ use holdfast_client::api::ItemLayout;
 use holdfast_client::{CallError, Client, ItemInfo};
 
 use crate::CliError;
-use crate::item::concurrency;
 use crate::item::outline::{find_item, has_regions};
 use crate::item::protection::warn_if_restored;
 use crate::item::sheet::cells::excerpt;
 use crate::item::sheet::delivery::DeliveryRow;
 use crate::output::Console;
 use crate::output::format::listed;
+use crate::pace::CallPace;
 use crate::request::{fetch_as, item_path};
 
 /// Spells each region as its item does, and joins the rows that then mean the same. An item without
@@ -105,7 +105,7 @@ async fn read_items(
     if names.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let at_once = concurrency(client).await;
+    let at_once = CallPace::of(client).await.calls_at_once();
     let reads = stream::iter(names).map(|name| Box::pin(find_item(client, name)));
     let found: Vec<Option<ItemInfo>> = reads.buffered(at_once).try_collect().await?;
     Ok(found.into_iter().flatten().map(|item| (item.item.clone(), item)).collect())

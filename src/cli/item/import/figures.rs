@@ -4,15 +4,17 @@
 //! sentence without its subject.
 
 use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX};
-use holdfast_client::{CallError, Client, ItemInfo, StockRow, path_segment};
+use holdfast_client::{CallError, StockRow, path_segment};
 
+use crate::item::batches::{ItemBatches, ItemReading};
 use crate::item::findings::{FindingKind, Note};
-use crate::item::outline::{read_stock, sells_on_several_shards};
+use crate::item::outline::sells_on_several_shards;
 use crate::item::sheet::cells::excerpt;
 use crate::item::sheet::columns::STOCK_COLUMNS;
 use crate::item::sheet::list::SheetRow;
 use crate::output::format::counted;
-use crate::request::{find_as, item_path};
+use crate::request::item_path;
+use crate::response::decode;
 
 /// The pages of adjustments that are read for a row, until they cover [`SPAN_MS`].
 const LIMITS: [u32; 3] = [64, 192, LIST_LIMIT_MAX - 256];
@@ -44,12 +46,14 @@ pub(super) fn of_new_item(row: &SheetRow) -> Vec<Note> {
     notes
 }
 
-/// Returns the notes for a row and its existing item. An unedited row without sales needs no call.
+/// Returns the notes for a row and its existing item. `past` may have the item's adjustments.
 pub(super) async fn of_item(
-    client: &Client,
+    batches: &ItemBatches<'_>,
     row: &SheetRow,
-    item: &ItemInfo,
+    reading: &ItemReading,
+    past: &ItemReading,
 ) -> Result<Vec<Note>, CallError> {
+    let item = &reading.info()?;
     let current = item.total;
     let total = row.total().unwrap_or(current);
     let sold = row.stock[2].unwrap_or(0);
@@ -61,7 +65,7 @@ pub(super) async fn of_item(
         || may_change_shelf
         || row.shelf[..2].iter().any(Option::is_some)
     {
-        let live = read_stock(client, &row.item).await?;
+        let live = batches.stock(reading).await?;
         // A bundle's parts may allow less than its own figures do.
         let is_limited =
             !item.includes.is_empty() && sum(row, &live).is_some_and(|sum| sum <= total);
@@ -79,7 +83,7 @@ pub(super) async fn of_item(
         }
     }
     if total != current {
-        let staleness = staleness(client, row, total, current).await?;
+        let staleness = staleness(batches, row, past, total, current).await?;
         notes.extend(staleness.map(|text| FindingKind::OldTotals.note(text)));
     }
     Ok(notes)
@@ -137,10 +141,17 @@ fn disagreement(row: &SheetRow, total: u64, live: &StockRow) -> Option<String> {
     ))
 }
 
+/// Returns whether a row's new total may be from before an adjustment. The figures of a fresh
+/// export add up to the current total, so its new total is deliberate.
+pub(super) fn may_be_old(row: &SheetRow, current: u64) -> bool {
+    sum(row, &StockRow::default()) != Some(current)
+}
+
 /// Returns a note if the row seems older than a change of the item's total, or if that is unknown.
 async fn staleness(
-    client: &Client,
+    batches: &ItemBatches<'_>,
     row: &SheetRow,
+    past: &ItemReading,
     total: u64,
     current: u64,
 ) -> Result<Option<String>, CallError> {
@@ -152,10 +163,16 @@ async fn staleness(
     let exported = sum(row, &StockRow::default());
     let mut history = Vec::new();
     let mut cursor = String::new();
-    // The figures of a fresh export add up to the current total, so its new total is deliberate.
-    for limit in LIMITS.into_iter().filter(|_| exported != Some(current)) {
+    let mut known = past.adjustments.clone();
+    for limit in LIMITS.into_iter().filter(|_| may_be_old(row, current)) {
         let path = item_path(&row.item, &format!("/adjustments?limit={limit}{cursor}"));
-        let Some(page) = find_as::<AdjustmentList>(client, &path).await? else {
+        let page = match known.take() {
+            Some(first) => Some(first),
+            None => {
+                batches.find(&path).await?.as_ref().map(decode::<AdjustmentList>).transpose()?
+            }
+        };
+        let Some(page) = page else {
             return Ok(Some(format!(
                 "may be older than an adjustment, and the node found no list of those: {effect}"
             )));

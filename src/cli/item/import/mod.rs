@@ -7,22 +7,23 @@ mod count;
 mod figures;
 mod largest;
 mod row;
+mod write;
 
 use std::cell::RefCell;
 use std::path::PathBuf;
 
 use clap::Args;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::Client;
+use holdfast_server::http::NAMED_ITEMS_MAX;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
+use super::batches::ItemBatches;
 use super::collapse::spread_note;
-use super::concurrency;
 use super::findings::{FindingKind, Note};
 use super::lookalikes::Lookalikes;
-use super::outline::decode_item;
 use super::sheet::list::{NOTHING_IMPORTED, SheetRow, read_list};
 use super::sheet::mapping::MappingArgs;
 use super::sheet::{SkippedRow, print_note, stop_for_findings};
@@ -33,6 +34,7 @@ use crate::request::repeatable;
 use count::CountArgs;
 use largest::LargestChanges;
 use row::{FieldChange, RowOutcome};
+use write::ReviewedRow;
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
@@ -52,7 +54,7 @@ pub(crate) struct ImportArgs {
 }
 
 struct ImportRun<'a> {
-    client: &'a Client,
+    batches: ItemBatches<'a>,
     options: &'a ImportArgs,
     rows: &'a [SheetRow],
     /// Read when the first item is found missing, and therefore before any is created.
@@ -125,7 +127,7 @@ impl ImportArgs {
             ..ImportReport::default()
         };
         let run = ImportRun {
-            client,
+            batches: ItemBatches::of(client).await,
             options: &self,
             rows: &sheet.rows,
             lookalikes: OnceCell::new(),
@@ -175,40 +177,43 @@ impl<'a> ImportRun<'a> {
     async fn review_rows(
         &self,
         report: &mut ImportReport<'a>,
-    ) -> Result<Vec<(&'a SheetRow, RowOutcome)>, CliError> {
+    ) -> Result<Vec<ReviewedRow<'a>>, CliError> {
         let bar = progress::bar(self.rows.len() as u64, "rows checked");
-        let mut outcomes = stream::iter(self.rows)
-            .map(|row| async move { (row, Box::pin(row::review(self, row)).await) })
-            .buffer_unordered(concurrency(self.client).await);
+        let mut reviews = stream::iter(self.rows.chunks(NAMED_ITEMS_MAX))
+            .map(|rows| async move { (rows, Box::pin(row::review_all(self, rows)).await) })
+            .buffered(self.batches.pace.batches_at_once());
         let mut writes = Vec::new();
-        while let Some((row, outcome)) = outcomes.next().await {
-            match outcome? {
-                write if write.is_write() && !self.options.dry_run => writes.push((row, write)),
-                outcome => report.add(row, outcome),
+        while let Some((rows, outcomes)) = reviews.next().await {
+            for (row, outcome) in rows.iter().zip(outcomes?) {
+                if outcome.is_write() && !self.options.dry_run {
+                    writes.push(ReviewedRow { row, outcome });
+                } else {
+                    report.add(row, outcome);
+                }
             }
-            bar.inc(1);
+            bar.inc(rows.len() as u64);
         }
-        writes.sort_unstable_by_key(|(row, _)| row.number);
         Ok(writes)
     }
 
     async fn write_rows(
         &self,
-        writes: Vec<(&'a SheetRow, RowOutcome)>,
+        writes: Vec<ReviewedRow<'a>>,
         report: &mut ImportReport<'a>,
     ) -> Result<(), CliError> {
         if writes.is_empty() {
             return Ok(());
         }
         let bar = progress::bar(writes.len() as u64, "items");
-        let mut outcomes = stream::iter(writes)
-            .map(|(row, seen)| async move { (row, Box::pin(row::import(self, row, &seen)).await) })
-            .buffer_unordered(concurrency(self.client).await);
-        while let Some((row, outcome)) = outcomes.next().await {
-            report.add(row, outcome?);
+        let report = RefCell::new(report);
+        let settle = |row, outcome| {
+            report.borrow_mut().add(row, outcome);
             bar.inc(1);
-        }
-        Ok(())
+        };
+        let pace = &self.batches.pace;
+        let batches = stream::iter(writes).chunks(pace.rows_in_batch(NAMED_ITEMS_MAX)).map(Ok);
+        let write = |rows| Box::pin(write::write_all(self, rows, &settle));
+        batches.try_for_each_concurrent(pace.batches_at_once(), write).await
     }
 
     /// Keeps a row's notes. A row that is reported and left alone stops no other.
@@ -221,24 +226,15 @@ impl<'a> ImportRun<'a> {
         }));
     }
 
-    /// Returns the signs that a row puts other units on sale than its author meant.
-    async fn notes_on(&self, row: &SheetRow, item: Option<&Value>) -> Result<Vec<Note>, CliError> {
-        Ok(match item {
-            Some(item) => figures::of_item(self.client, row, &decode_item(item)?).await?,
-            None => {
-                if row
-                    .cells
-                    .iter()
-                    .any(|(it, cell)| it.name == "buckets" && cell.as_u64() > Some(1))
-                {
-                    self.spread_rows.borrow_mut().push(row.number);
-                }
-                let read = || Box::pin(Lookalikes::read(self.client, self.rows));
-                let lookalike = self.lookalikes.get_or_try_init(read).await?.note(row);
-                let twin = lookalike.map(|text| FindingKind::Twins.note(text));
-                twin.into_iter().chain(figures::of_new_item(row)).collect()
-            }
-        })
+    /// Returns the signs that a row without an item puts other units on sale than its author meant.
+    async fn notes_on_new_item(&self, row: &SheetRow) -> Result<Vec<Note>, CliError> {
+        if row.cells.iter().any(|(it, cell)| it.name == "buckets" && cell.as_u64() > Some(1)) {
+            self.spread_rows.borrow_mut().push(row.number);
+        }
+        let read = || Box::pin(Lookalikes::read(&self.batches, self.rows));
+        let lookalike = self.lookalikes.get_or_try_init(read).await?.note(row);
+        let twin = lookalike.map(|text| FindingKind::Twins.note(text));
+        Ok(twin.into_iter().chain(figures::of_new_item(row)).collect())
     }
 }
 

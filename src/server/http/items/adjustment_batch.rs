@@ -1,34 +1,32 @@
 //! `adjustments:batch`: up to 1,000 independent adjustments, with one result each, in order.
 //!
-//! The whole batch fails only if its body is not a list of adjustments or is too long. Each one is
-//! read and completed by the code of the single call; only their commands travel together.
+//! Each one is read and completed by the code of the single call; only their commands travel
+//! together.
 
+use axum::http::StatusCode;
 use futures_util::future::join_all;
-use holdfast_client::api::{BATCH_OPERATIONS_MAX, ProblemKind, UNITS_MAX};
+use holdfast_client::api::{ProblemKind, UNITS_MAX};
 use holdfast_ledger::{Command, ItemName};
 use serde::Serialize;
-use utoipa::openapi::schema::{ArrayBuilder, Schema};
-use utoipa::openapi::{RefOr, Required};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
+use utoipa::openapi::Required;
+use utoipa::openapi::schema::ArrayBuilder;
 
 use super::ITEMS_AT_ONCE;
 use super::adjustments::{AdjustRequest, ParsedAdjustment, RevisionAdvice, complete};
-use super::bodies::ItemBody;
+use super::batch::{self, ChangedItem, ItemResultsBody};
 use crate::access::Priority;
-use crate::http::access::audit::AuditDetail;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
-use crate::http::problem::body::ProblemBody;
 use crate::http::request::HttpCall;
-use crate::http::request::explain::BatchExplainer;
 use crate::http::request::fields::Fields;
 use crate::http::request::json::Json;
-use crate::http::response::{self, HandlerResult};
+use crate::http::response::HandlerResult;
 use crate::http::state::HttpState;
 use crate::runtime::Instant;
-use crate::service::Adjusted;
 use crate::shard::{Consistency, Hop, Reply, Request, Statement};
 
+const LIST: &str = "adjustments";
 const IN_BODY: RevisionAdvice = RevisionAdvice {
     beside_delta: "`delta` is relative and takes no `revision`. Omit it, or use `set_total`.",
     missing_for_total: "`set_total` needs the item's `revision`, so that it \
@@ -61,48 +59,14 @@ struct AdjustmentHead {
     revision: Option<u64>,
 }
 
-/// Merges the members into one object, because `allOf` cannot join objects that are closed.
 fn list_schema() -> ArrayBuilder {
-    let mut one = AdjustmentHead::schema();
-    if let (RefOr::T(Schema::Object(head)), RefOr::T(Schema::Object(single))) =
-        (&mut one, AdjustRequest::schema())
-    {
-        head.properties.extend(single.properties);
-    }
-    let list = ArrayBuilder::new().items(one).max_items(Some(BATCH_OPERATIONS_MAX));
-    list.description(Some("The adjustments. They take effect in no fixed order."))
-}
-
-/// The results of a batch of adjustments.
-#[derive(Serialize, ToSchema)]
-#[schema(as = AdjustmentResults)]
-pub(crate) struct AdjustmentBatchBody {
-    /// One result for each adjustment, in order.
-    results: Vec<AdjustmentResultBody>,
-}
-
-/// The result of one adjustment: an item or a problem.
-#[derive(Serialize, ToSchema)]
-#[schema(as = AdjustmentResult)]
-struct AdjustmentResultBody {
-    /// The status that the single call would have had.
-    status: u16,
-    /// Whether the adjustment was a retry, or changed no figure.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    replayed: bool,
-    /// The item as it is now.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    item: Option<ItemBody>,
-    /// The problem.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    problem: Option<Box<ProblemBody>>,
+    batch::list_schema::<AdjustmentHead, AdjustRequest>()
+        .description(Some("The adjustments. They take effect in no fixed order."))
 }
 
 /// `POST /v1/adjustments:batch`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parsed = parse(call);
+    let parsed = batch::parse(call, LIST, read);
     let _in_flight = state.charge(call, parsed.as_ref().map_or(1, Vec::len), Priority::Ordinary)?;
     // The items may have different leaders.
     let deadline = call.deadline()?;
@@ -115,31 +79,18 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
         let sent = command.map(|command| (command, replies.next().unwrap_or_else(Reply::unknown)));
         async move {
             let (command, reply) = sent?;
-            complete(state, call, command, reply).await
+            let (item, replayed, _) = complete(state, call, command, reply).await?;
+            Ok(ChangedItem { item, status: StatusCode::OK, replayed })
         }
     });
-    respond(call, join_all(completions).await)
+    batch::respond(call, LIST, join_all(completions).await)
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
     RouteDoc::new("items", "Runs up to 1,000 independent adjustments")
         .body::<AdjustmentBatchRequest>(Required::True)
-        .returns::<AdjustmentBatchBody>(200, "One result for each adjustment, in order.")
+        .returns::<ItemResultsBody>(200, "One result for each adjustment, in order.")
         .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::Internal])
-}
-
-fn parse(call: &HttpCall) -> Result<Vec<Result<ParsedAdjustment, HttpError>>, HttpError> {
-    call.query(&[])?;
-    let tenant = call.tenant()?;
-    let list = call.fields()?.parse(|fields| fields.required().list("adjustments"))?;
-    if list.len() > BATCH_OPERATIONS_MAX {
-        let detail = format!(
-            "The batch has {} adjustments; the limit is {BATCH_OPERATIONS_MAX}. Split it.",
-            list.len()
-        );
-        return Err(HttpError::new(ProblemKind::TooLarge, detail));
-    }
-    Ok(list.into_iter().map(|json| read(json, tenant)).collect())
 }
 
 fn read(json: Json<'_>, tenant: &str) -> Result<ParsedAdjustment, HttpError> {
@@ -172,26 +123,4 @@ async fn propose(
         groups.push(state.node.ask_many(requests.collect()));
     }
     join_all(groups).await.into_iter().flatten().collect()
-}
-
-fn respond(call: &HttpCall, outcomes: Vec<Result<Adjusted, HttpError>>) -> HandlerResult {
-    let names = Vec::from_iter(outcomes.iter().flatten().map(|(item, ..)| &*item.name.item));
-    let detail = format!("{} of {} accepted: {}", names.len(), outcomes.len(), names.join(", "));
-    let mut sent = BatchExplainer::of_list(&call.body, "adjustments");
-    let results = outcomes.into_iter().enumerate().map(|(at, outcome)| match outcome {
-        Ok((item, replayed, _)) => {
-            let item = Some(ItemBody::from(*item));
-            AdjustmentResultBody { status: 200, replayed, item, problem: None }
-        }
-        Err(mut failure) => {
-            failure.problem.show(call.positions());
-            sent.complete(&mut failure, at);
-            let status = failure.problem.status;
-            let problem = Some(failure.problem);
-            AdjustmentResultBody { status, replayed: false, item: None, problem }
-        }
-    });
-    let mut response = response::ok(&AdjustmentBatchBody { results: results.collect() })?;
-    response.extensions_mut().insert(AuditDetail(detail));
-    Ok(response)
 }

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use holdfast_client::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
     Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, FinalAdjust, ItemName,
-    Protection, Refusal, ShelfReport,
+    ItemView, Protection, Refusal, ShelfReport,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -41,32 +41,45 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = parameters.consistency(Consistency::Leader)?;
     let name = call.item()?;
     let (item, origin) = state.find_item(call, &name, consistency).await?;
+    state.reach(&origin, call.deadline()?).await?;
+    let page = page_of(state, call, &item, before, limit, parameters.text("reason")).await?;
+    let page = page.ok_or_else(|| origin.not_found("item"))?;
+    Ok(response::json(StatusCode::OK, &page, &origin))
+}
+
+/// Lists the adjustments with a number below `before`, from the local replica. Returns `None` if
+/// that lacks the item.
+pub(super) async fn page_of(
+    state: &HttpState,
+    call: &HttpCall,
+    item: &ItemView,
+    before: u64,
+    limit: u32,
+    reason: Option<&str>,
+) -> Result<Option<AdjustmentList>, HttpError> {
     let deadline = call.deadline()?;
-    state.reach(&origin, deadline).await?;
     let _place = wait_to_scan(call).await?;
     // One extra entry shows whether there is a next page.
     let range = (before, limit as usize + 1);
-    let reason = parameters.text("reason");
-    let read = |reason, range| state.gateway.adjustments((&item, reason), range, deadline);
+    let read = |reason, range| state.gateway.adjustments((item, reason), range, deadline);
     let failed = |reply: FailedReply| match matches!(reply.0.outcome, Outcome::Unsupported) {
         true if reason.is_some() => HttpError::new(ProblemKind::NotImplemented, REASONS_UNINDEXED),
         _ => HttpError::from(reply).for_read(),
     };
-    let views = read(reason, range).await.map_err(failed)?;
-    let mut views = views.ok_or_else(|| origin.not_found("item"))?;
+    let Some(mut views) = read(reason, range).await.map_err(failed)? else { return Ok(None) };
     let forgotten = if reason.is_some() {
         // All adjustments that were not read count as one gap. It begins after the first, if any.
         let first = read(None, (1, 1)).await.map_err(failed)?.unwrap_or_default();
-        state.gateway.adjustments_forgotten_until(&item, (u64::MAX, 1), &first)
+        state.gateway.adjustments_forgotten_until(item, (u64::MAX, 1), &first)
     } else {
-        state.gateway.adjustments_forgotten_until(&item, range, &views)
+        state.gateway.adjustments_forgotten_until(item, range, &views)
     };
     let mut list = AdjustmentList::default();
     list.forgotten_until = forgotten.map(response::time);
     list.next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
     list.adjustments = views.into_iter().map(adjustment).collect();
-    Ok(response::json(StatusCode::OK, &list, &origin))
+    Ok(Some(list))
 }
 
 pub(crate) fn list_doc() -> RouteDoc {

@@ -66,20 +66,29 @@ pub(crate) struct AuditBody {
 /// `GET /v1/items/{item}/audit`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
-    let name = call.item()?;
+    let (audit, origin) = audit_of(state, call, &call.item()?, consistency).await?;
+    Ok(response::json(StatusCode::OK, &audit, &origin))
+}
+
+pub(super) async fn audit_of(
+    state: &HttpState,
+    call: &HttpCall,
+    name: &ItemName,
+    consistency: Consistency,
+) -> Result<(AuditBody, Origin), HttpError> {
     let query = Query::Sums(name.clone());
     for _ in 0..AUDITS_MAX {
-        let shards = find_shards(state, call, &name, consistency).await?;
+        let shards = find_shards(state, call, name, consistency).await?;
         let mut mismatches = Vec::new();
         for shard in &shards {
-            recount(state, call, &name, *shard, consistency, &mut mismatches).await?;
+            recount(state, call, name, *shard, consistency, &mut mismatches).await?;
         }
         let read = state.find_in(call, &shards, &query, consistency).await?;
         // A shard that was added meanwhile may hold units that these reads missed.
-        if shards.len() > 1 && find_shards(state, call, &name, consistency).await? != shards {
+        if shards.len() > 1 && find_shards(state, call, name, consistency).await? != shards {
             continue;
         }
-        return sum_audit(name.item, &shards, read, &mismatches, call.positions());
+        return sum_audit(name.item.clone(), &shards, read, &mismatches, call.positions());
     }
     Err(HttpError::new(ProblemKind::Overloaded, "The layout kept changing during the audit."))
 }
@@ -125,7 +134,7 @@ fn sum_audit(
     read: Vec<(Found, Origin)>,
     mismatches: &[(ItemNumber, CountMismatch)],
     positions: Positions,
-) -> HandlerResult {
+) -> Result<(AuditBody, Origin), HttpError> {
     let Some((Found::Audit(home), origin)) = read.first() else {
         return Err(not_found("item").into());
     };
@@ -159,8 +168,7 @@ fn sum_audit(
             return Err(HttpError::unexpected(&found));
         }
     }
-    let answer = sums.check(item, number.0, total, as_of);
-    Ok(response::json(StatusCode::OK, &answer, &origin))
+    Ok((sums.check(item, number.0, total, as_of), origin))
 }
 
 /// The running sums of an audit. Sent units come from the donor and accepted units from the

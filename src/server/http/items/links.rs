@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::shop::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
-use holdfast_ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SetLink};
+use holdfast_ledger::{Answer, Command, Found, ItemName, QUANTITY_MAX, Query, SetLink};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -17,6 +17,7 @@ use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
 use crate::http::seats::problems::UNITS_ARE_NAMED;
 use crate::http::state::HttpState;
+use crate::shard::Consistency;
 
 pub const OTHER_STOCK: ProblemType = ProblemType {
     uri: "/problems/other-stock",
@@ -53,7 +54,7 @@ pub(crate) struct LinksBody {
 /// The running totals with one other cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Link)]
-pub(crate) struct LinkBody {
+pub(super) struct LinkBody {
     /// The `stock_id` of the other cluster's item.
     peer: String,
     /// All units that were sent to it.
@@ -128,13 +129,30 @@ pub(crate) fn put_doc() -> RouteDoc {
         .or(&[OTHER_STOCK, UNITS_ARE_NAMED])
 }
 
+/// Reads an item's links from this node's replica. An item that cannot be linked has none.
+pub(super) async fn read_local(
+    state: &HttpState,
+    call: &HttpCall,
+    name: ItemName,
+) -> Result<Vec<LinkBody>, HttpError> {
+    let (found, origin) = state.find(call, Query::Links(name), Consistency::Local).await?;
+    let Found::Links(found) = found else { return Err(origin.not_found("item")) };
+    let links = if found.obstacle.is_some() { Vec::new() } else { found.links };
+    Ok(links.into_iter().map(LinkBody::from).collect())
+}
+
+impl From<PeerLink> for LinkBody {
+    fn from(PeerLink { peer, sent, accepted }: PeerLink) -> LinkBody {
+        LinkBody { peer: peer.into(), sent, accepted }
+    }
+}
+
 fn respond(links: ItemLinks, origin: &Origin) -> HandlerResult {
     let ItemLinks { stock_id, state, total, free, held, sold, links, obstacle } = links;
     if let Some(refusal) = obstacle {
         return Err(HttpError::from(refusal).with_origin(*origin));
     }
-    let link = |PeerLink { peer, sent, accepted }| LinkBody { peer: peer.into(), sent, accepted };
-    let links = links.into_iter().map(link).collect();
+    let links = links.into_iter().map(LinkBody::from).collect();
     let body = LinksBody { stock_id: stock_id.into(), state, total, free, held, sold, links };
     let mut response = response::json(StatusCode::OK, &body, origin);
     // A cached `sent` could be from before a restore.

@@ -3,10 +3,12 @@
 pub(super) mod adjustment_batch;
 pub(super) mod adjustments;
 pub(super) mod audit;
+mod batch;
 pub(super) mod bodies;
 pub(super) mod bundles;
 pub(super) mod cancellation;
 pub(super) mod conditions;
+pub(super) mod definition_batch;
 pub(super) mod deletion;
 pub(super) mod draw;
 pub(super) mod joint_adjustment;
@@ -14,6 +16,7 @@ pub(super) mod layout;
 pub(super) mod links;
 pub(super) mod operation;
 pub(super) mod overview;
+pub(super) mod reading_batch;
 mod region_change;
 mod region_stock;
 pub(super) mod settings;
@@ -64,7 +67,21 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
              ETag; to see whether the item exists, read it first.",
         ));
     }
-    let mut fields = call.optional_fields()?;
+    let wanted = read_define(call.optional_fields()?, name, if_revision)?;
+    let DefinedItem { item, status, is_new, origin } = define(state, call, wanted).await?;
+    let location = format!("/v1/items/{}", percent_encode(&item.name.item));
+    let mut response = item_response(status, *item, &origin);
+    if is_new {
+        response::set_location(&mut response, location);
+    }
+    Ok(response)
+}
+
+fn read_define(
+    mut fields: Fields<'_>,
+    name: ItemName,
+    if_revision: Option<u64>,
+) -> Result<Define, HttpError> {
     if fields.has("units") {
         let detail = "An item's definition cannot list `units`. Create the item with a total of 0, \
                       then PUT each section to /v1/items/{item}/sections/{section}.";
@@ -92,26 +109,37 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     drops.retain(|rule| !rule.is_in(&definition));
     let sold_keep_parts = fields.flag("sold_keep_parts");
     fields.finish()?;
+    Ok(Define { name, total, regions, definition, if_revision, drops, sold_keep_parts })
+}
+
+/// An item after its definition.
+struct DefinedItem {
+    item: Box<ItemView>,
+    status: StatusCode,
+    is_new: bool,
+    origin: Origin,
+}
+
+async fn define(
+    state: &HttpState,
+    call: &HttpCall,
+    define: Define,
+) -> Result<DefinedItem, HttpError> {
+    let Define { name, definition, .. } = &define;
     if definition.settings.draw.is_some() {
-        Box::pin(draw::check_addition(state, call, &name)).await?;
+        Box::pin(draw::check_addition(state, call, name)).await?;
     }
     if let Some(parts) = &definition.settings.includes {
-        Box::pin(bundles::check_parts(state, call, &name, parts)).await?;
+        Box::pin(bundles::check_parts(state, call, name, parts)).await?;
     }
-    if total > Some(0) && if_revision.is_none() {
-        Box::pin(reopening::resume_before(state, call, &name, |known| known.is_none())).await?;
+    if define.total > Some(0) && define.if_revision.is_none() {
+        Box::pin(reopening::resume_before(state, call, name, |known| known.is_none())).await?;
     }
-    let define = Define { name, total, regions, definition, if_revision, drops, sold_keep_parts };
-    let definition = || spread::prepared_definition(state, call, &define);
-    let (item, created, origin) = state.item_steps(call)?.define(&define.name, definition).await?;
+    let prepared = || spread::prepared_definition(state, call, &define);
+    let (item, is_new, origin) = state.item_steps(call)?.define(name, prepared).await?;
     let (item, status) = spread::await_propagation(state, call, item).await?;
-    let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
-    let location = format!("/v1/items/{}", percent_encode(&item.name.item));
-    let mut response = item_response(status, *item, &origin);
-    if created {
-        response::set_location(&mut response, location);
-    }
-    Ok(response)
+    let status = if is_new && status == StatusCode::OK { StatusCode::CREATED } else { status };
+    Ok(DefinedItem { item, status, is_new, origin })
 }
 
 pub(crate) fn put_doc() -> RouteDoc {

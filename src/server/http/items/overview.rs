@@ -7,7 +7,8 @@ use holdfast_ledger::NameRef;
 use holdfast_ledger::shop::cart::BundlePart;
 use serde::Serialize;
 use utoipa::ToSchema;
-use utoipa::openapi::schema::ArrayBuilder;
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{ArrayBuilder, Schema};
 
 use super::bodies::StockBody;
 use super::bundles::LocalParts;
@@ -90,12 +91,11 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn list_doc() -> RouteDoc {
     let order = "`name` by default. `busy` lists the items whose holds changed most recently, on \
                  one page and without `cursor` or `prefix`.";
-    let names = ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX));
     let named = "Only these items, each once, in this order. Unknown items are omitted. Takes no \
                  other parameter but `region`.";
     let includes = "Only the bundles that have this item as a part. Not with `order=busy`.";
     RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
-        .with(query("item", names.into(), named))
+        .with(query("item", named_schema(), named))
         .with(limit())
         .with(cursor())
         .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
@@ -113,6 +113,14 @@ fn check_named(parameters: &Parameters, count: usize) -> Result<(), HttpError> {
              `{other}`."
         )));
     }
+    check_named_count(count)
+}
+
+pub(super) fn named_schema() -> RefOr<Schema> {
+    ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX)).into()
+}
+
+pub(super) fn check_named_count(count: usize) -> Result<(), HttpError> {
     if count > NAMED_ITEMS_MAX {
         return Err(HttpError::malformed(format!(
             "The query gives `item` {count} times, and at most {NAMED_ITEMS_MAX} are allowed. \

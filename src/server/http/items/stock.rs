@@ -56,6 +56,20 @@ pub(crate) fn availability_doc() -> RouteDoc {
     .with(region_stock::parameter())
 }
 
+/// Reads the stock of a whole item from this node's replicas.
+pub(super) async fn read_local(
+    state: &HttpState,
+    call: &HttpCall,
+    name: ItemName,
+) -> Result<StockBody, HttpError> {
+    let local = Consistency::Local;
+    let (mut stock, item, _) = read_own(state, call, name, local, false).await?;
+    if !item.definition.settings.parts().is_empty() {
+        Box::pin(bundles::limit_stock(state, call, &mut stock, &item, None, local)).await?;
+    }
+    Ok(stock)
+}
+
 /// Reads an item, and its stock without regard to any parts.
 pub(super) async fn read_own(
     state: &HttpState,

@@ -20,6 +20,8 @@ use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::Reply;
 
+/// The purchases that are compared between two rests: about a millisecond, like a step of the search.
+const PURCHASES_IN_STEP: usize = 64;
 /// The steps of the search in a first call, besides one for each shard. They cover about 8,000
 /// records, so that a caller soon learns which rows need the whole search.
 const FIRST_STEPS_MAX: usize = 4;
@@ -93,9 +95,11 @@ impl Gateway {
             }
             let ledgers = Shards::Replicas(count, &reader, &filed, &note_miss);
             let mut found = SalesMatch::new(sales);
-            for rows in &purchases {
-                found.screen(ledgers, rows);
-                found.compare(ledgers, rows);
+            for step in purchases.chunks(PURCHASES_IN_STEP) {
+                for rows in step {
+                    found.screen(ledgers, rows);
+                    found.compare(ledgers, rows);
+                }
                 pace.end_step().await;
             }
             if !self.history_lacks(take_misses(), &mut lookups).await? {

@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::{CallError, Client};
+use holdfast_server::http::NAMED_ITEMS_MAX;
 use serde_json::{Value, json};
 
 use super::ImportArgs;
 use super::row::FieldChange;
 use crate::CliError;
-use crate::item::concurrency;
+use crate::item::batches::{ItemBatches, ItemDetail};
 use crate::item::sheet::count::{CountBasis, CountRow, add_figures, read_count};
-use crate::item::shelves::{self, ShelfReading};
+use crate::item::shelves::ShelfReading;
 use crate::json::without_nulls;
-use crate::link::regions::links_of;
 use crate::output::{Console, progress};
 use crate::request::{item_path, repeatable};
 use batch::PlannedCount;
@@ -61,7 +61,8 @@ pub(super) async fn run(
         add_figures(&mut sheet, earlier, console)?;
     }
     let mut report = CountReport::new(&sheet, options.dry_run);
-    let sent = repeatable(CountRun { client, options }.count_rows(&sheet.rows, &mut report)).await;
+    let run = CountRun { batches: ItemBatches::of(client).await, options };
+    let sent = repeatable(run.count_rows(&sheet.rows, &mut report)).await;
     report.finish(sent.flatten(), console)
 }
 
@@ -94,7 +95,7 @@ fn body_of(row: &CountRow, basis: CountBasis) -> Value {
 }
 
 struct CountRun<'a> {
-    client: &'a Client,
+    batches: ItemBatches<'a>,
     options: &'a ImportArgs,
 }
 
@@ -104,22 +105,23 @@ impl CountRun<'_> {
         rows: &'a [CountRow],
         report: &mut CountReport<'a>,
     ) -> Result<(), CliError> {
-        let names: Vec<&str> = rows.iter().map(|row| row.item.as_str()).collect();
-        let mut open = Vec::new();
+        let bar = progress::bar(rows.len() as u64, "items read");
+        let mut plans = stream::iter(rows.chunks(NAMED_ITEMS_MAX))
+            .map(|rows| async move { (rows, Box::pin(self.plan_rows(rows)).await) })
+            .buffered(self.batches.pace.batches_at_once());
         let mut planned = Vec::new();
-        let is_dry_run = self.options.dry_run;
-        for (row, figures) in rows.iter().zip(shelves::read_local(self.client, &names).await?) {
-            // A lagging replica can miss only a later change, which the count must not undo anyway.
-            match figures.map(|figures| (figures.shipped, self.plan(row, figures))) {
-                Some((shipped, Ok((basis, outcome)))) if !is_dry_run => {
-                    planned.push(PlannedCount { row, basis, shipped, outcome });
+        while let Some((rows, plans)) = plans.next().await {
+            for (row, plan) in rows.iter().zip(plans?) {
+                match plan {
+                    Ok(count) => planned.push(count),
+                    Err(outcome) => report.add(row, outcome),
                 }
-                Some((_, Ok((_, outcome @ CountOutcome::Unchanged))))
-                | Some((_, Err(outcome @ CountOutcome::Repeated))) => report.add(row, outcome),
-                Some(_) | None => open.push(row),
             }
+            bar.inc(rows.len() as u64);
         }
-        let bar = progress::bar((open.len() + planned.len()) as u64, "items counted");
+        bar.finish_and_clear();
+        let bar = progress::bar(planned.len() as u64, "items counted");
+        let mut open = Vec::new();
         let settle = |row, outcome| match outcome {
             Some(outcome) => {
                 report.add(row, outcome);
@@ -127,10 +129,10 @@ impl CountRun<'_> {
             }
             None => open.push(row),
         };
-        Box::pin(batch::send_all(self.client, planned, settle)).await?;
+        Box::pin(batch::send_all(&self.batches, planned, settle)).await?;
         let mut outcomes = stream::iter(open)
             .map(|row| async move { (row, Box::pin(self.count_row(row)).await) })
-            .buffer_unordered(concurrency(self.client).await);
+            .buffer_unordered(self.batches.pace.calls_at_once());
         while let Some((row, outcome)) = outcomes.next().await {
             report.add(row, outcome?);
             bar.inc(1);
@@ -138,29 +140,60 @@ impl CountRun<'_> {
         Ok(())
     }
 
-    /// Compares a row with its item's current figures, and writes it.
+    /// Compares rows with their items' current figures. Returns the write of each row, or else its
+    /// outcome. A dry run has no writes.
+    async fn plan_rows<'a>(
+        &self,
+        rows: &'a [CountRow],
+    ) -> Result<Vec<Result<PlannedCount<'a>, CountOutcome>>, CliError> {
+        let CountRun { batches, options } = self;
+        let details: &[_] = if options.dry_run {
+            &[ItemDetail::Availability, ItemDetail::Links]
+        } else {
+            &[ItemDetail::Availability]
+        };
+        let readings = batches.read(rows.iter().map(|row| row.item.as_str()), details).await?;
+        let mut plans = Vec::with_capacity(rows.len());
+        for row in rows {
+            let Some(reading) = readings.get(&row.item) else {
+                plans.push(Err(CountOutcome::Unknown));
+                continue;
+            };
+            let figures = ShelfReading::of(batches, reading).await?;
+            let plan = figures.ok_or(CountOutcome::Unknown).and_then(|figures| {
+                let (basis, outcome) = self.plan(row, figures)?;
+                Ok(PlannedCount { row, basis, shipped: figures.shipped, outcome })
+            });
+            plans.push(match plan {
+                // Only a dry run asks first: the ledger refuses the write.
+                Ok(_) if options.dry_run && batches.is_linked(reading).await? => {
+                    let reason = "an item that is linked to another cluster cannot be counted";
+                    Err(CountOutcome::Refused { reason: reason.to_owned() })
+                }
+                Ok(count) if options.dry_run => Err(count.outcome),
+                plan => plan,
+            });
+        }
+        Ok(plans)
+    }
+
+    /// Compares a row with its item's current figures, and writes it alone.
     ///
     /// # Errors
     ///
     /// A failure that other rows would meet too, such as a lost quorum or a missing right.
     async fn count_row(&self, row: &CountRow) -> Result<CountOutcome, CliError> {
-        let CountRun { client, options } = self;
+        let client = self.batches.client;
         let path = item_path(&row.item, "/adjustments");
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let Some(figures) = shelves::read_current(client, &row.item).await? else {
-                return Ok(CountOutcome::Unknown);
+            let (basis, outcome) = match self.plan_rows(std::slice::from_ref(row)).await?.remove(0)
+            {
+                Ok(PlannedCount { basis, outcome, .. }) => (basis, outcome),
+                Err(outcome) => return Ok(outcome),
             };
-            let (basis, outcome) = match self.plan(row, figures) {
-                Ok(write) if !options.dry_run => write,
-                // Only a dry run asks first: the ledger refuses the write.
-                Ok(_) if links_of(client, &row.item).await?.is_some() => {
-                    let reason = "an item that is linked to another cluster cannot be counted";
-                    return Ok(CountOutcome::Refused { reason: reason.to_owned() });
-                }
-                Ok((_, outcome)) | Err(outcome) => return Ok(outcome),
-            };
+            self.batches.pace.wait_for(1).await;
             let body = body_of(row, basis);
             let key = client.fresh_key();
             let sent =
