@@ -111,6 +111,7 @@ fn calls_so_far(url: &str) -> u64 {
     let mut node = TcpStream::connect(address).expect("the node");
     write!(node, "GET /metrics HTTP/1.0\r\nhost: {address}\r\n\r\n").expect("a request");
     let metrics = std::io::read_to_string(node).expect("the metrics");
+    assert!(metrics.contains("holdfast_http_requests_total"), "{metrics}");
     let counts = metrics.lines().filter(|line| line.starts_with("holdfast_http_requests_total"));
     counts.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }

@@ -220,7 +220,7 @@ def keep_stock(call: Recorder) -> None:
     count = {"item": "shirt", "key": "may", "on_hand": 38, "shipped": 1, "revision": revision}
     call("batch_adjustments", {"adjustments": [delivery, count]})
     call("batch_items", {"items": [{"item": "pin", "total": 200}, {"item": "flag", "total": 40}]})
-    call("read_items", item="pin", availability="true")
+    call("read_items", limit=1, availability="true")
     call("list_adjustments", item="mug")
     call("audit_item", item="mug")
     call("list_sold_out")
