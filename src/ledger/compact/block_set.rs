@@ -19,14 +19,25 @@ impl<K: Ord + Copy> BlockSet<K> {
     }
 
     pub(crate) fn insert(&mut self, key: K) {
-        let block = match self.0.range_mut(..=key).next_back() {
-            Some((_, block)) => block,
-            None => {
-                let first = self.0.pop_first().map(|(_, block)| block);
-                self.0.entry(key).or_insert(first.unwrap_or_default())
-            }
+        let (block, position) = if let Some(last) = self.0.last_entry()
+            && *last.key() <= key
+        {
+            // Keys that begin with a time arrive nearly in order.
+            let block = last.into_mut();
+            let position = position_from_end(block, key);
+            (block, position)
+        } else {
+            let block = match self.0.range_mut(..=key).next_back() {
+                Some((_, block)) => block,
+                None => {
+                    let first = self.0.pop_first().map(|(_, block)| block);
+                    self.0.entry(key).or_insert(first.unwrap_or_default())
+                }
+            };
+            let position = block.binary_search(&key);
+            (block, position)
         };
-        let Err(at) = block.binary_search(&key) else { return };
+        let Err(at) = position else { return };
         if block.len() == block.capacity() {
             block.reserve_exact(SPARE_KEYS);
         }
@@ -66,6 +77,15 @@ impl<K: Ord + Copy> BlockSet<K> {
     pub(crate) fn descending_from(&self, end: K) -> impl Iterator<Item = K> {
         let keys = self.0.range(..end).flat_map(|(_, block)| block.iter().copied());
         keys.rev().skip_while(move |key| *key >= end)
+    }
+}
+
+/// As `binary_search`, for a key that is probably near the end.
+fn position_from_end<K: Ord>(block: &[K], key: K) -> Result<usize, usize> {
+    match block.iter().rposition(|other| *other <= key) {
+        Some(at) if block[at] == key => Ok(at),
+        Some(at) => Err(at.saturating_add(1)),
+        None => Err(0),
     }
 }
 

@@ -41,6 +41,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         self.len() == 0
     }
 
+    #[inline]
     pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -51,6 +52,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         }
     }
 
+    #[inline]
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         match self {
             Few(few) => search(few, key).ok().map(|at| &mut few[at].1),

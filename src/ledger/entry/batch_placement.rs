@@ -19,7 +19,7 @@ use crate::holds::record::encoding::RecordTemplate;
 use crate::stock::shift;
 use crate::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
-    Precheck, Prefetched, QUANTITY_MAX, Rule, UnixMs, validate,
+    Precheck, Prefetched, QUANTITY_MAX, Rule, Scope, UnixMs, validate,
 };
 
 /// The most placements in one run. An index into a run must fit a `u16`.
@@ -131,6 +131,7 @@ impl Ledger {
         let mut members = Vec::with_capacity(batch.count().min(RUN_MAX));
         let mut at = 0;
         let mut warm_until = 0;
+        let mut holds_warm_until = 0;
         while at < batch.count() {
             let until = at.saturating_add(RUN_MAX).min(batch.count());
             self.hash_all((at..until).map(|at| batch.placing(at)), &mut prefetched);
@@ -145,14 +146,23 @@ impl Ledger {
                     if at >= warm_until && run_length == 0 && !rest.is_empty() {
                         warm_until = at.saturating_add(PREFETCH_MAX);
                         let ahead = (at..warm_until).zip(prefetched);
-                        self.prefetch_items(ahead.filter_map(|(at, Prefetched(hashes))| {
-                            Some((batch.placing(at)?.name, hashes.as_ref()?))
-                        }));
+                        let ahead = ahead.filter_map(|(at, Prefetched(hashes))| {
+                            Some((batch.placing(at)?, hashes.as_ref()?))
+                        });
+                        self.prefetch_items(ahead.clone().map(|(it, hashes)| (it.name, hashes)));
+                        self.prefetch_lines(ahead);
                     }
                     let hashes = hashes.unwrap_or_else(|| self.hashes(place.buyer, place.key));
                     let answer = self.place(place, hashes);
                     answers.push(self.settled(answer));
                 } else if let Some(command) = batch.other(at) {
+                    if at >= holds_warm_until && !rest.is_empty() {
+                        holds_warm_until = at.saturating_add(PREFETCH_MAX);
+                        self.prefetch_holds((at..holds_warm_until).filter_map(|at| {
+                            let Scope::Hold { hold, .. } = batch.other(at)?.scope() else { return None };
+                            Some(hold)
+                        }));
+                    }
                     let answer = command.execute(self);
                     answers.push(self.settled(answer));
                 }

@@ -1,4 +1,4 @@
-//! Prefetches the memory that a batch of placements will access.
+//! Prefetches the memory that a batch of placements, or of operations on holds, will access.
 //!
 //! Each placement probes two tables that exceed the CPU caches and appends to one of many slots.
 //! Reading those locations for many placements in a tight loop overlaps the cache misses.
@@ -11,10 +11,16 @@ use smallvec::SmallVec;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::{ItemRecord, StoredItem};
 use crate::holds::key::hashes::{KeyHashes, item_region_hash};
-use crate::{Ledger, NameRef, PlaceRef, ScopeRef};
+use crate::holds::slot::chunk::chunk_of;
+use crate::shop::cart::CartPart;
+use crate::{HoldId, Ledger, NameRef, PlaceRef, ScopeRef};
 
 /// The number of placements prefetched at once: few enough to stay in the cache until used.
 pub const PREFETCH_MAX: usize = 64;
+
+/// The most lines that are prefetched for them.
+const LINES_MAX: usize = 2 * PREFETCH_MAX;
+const CACHE_LINE_BYTES: usize = 64;
 
 /// The hashes computed for a command by [`Ledger::prefetch_places`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -87,12 +93,46 @@ impl Ledger {
         let Some(first) = names.first() else { return };
         let Some(last) = names.last() else { return };
         let hashes = || prefetched.iter().filter_map(|Prefetched(hashes)| hashes.as_ref());
+        self.prefetch_lines(places.iter().flatten().copied().zip(hashes()));
         if !first.is(last) {
             return self.prefetch_items(names.iter().copied().zip(hashes()));
         }
         if let Some(bucket) = self.named(*first).and_then(|(key, _)| self.buckets_of(key).next()) {
             bucket.prefetch(hashes());
         }
+    }
+
+    /// Prefetches for the lines of whole carts. A line has its cart's buyer, and so its slot.
+    pub(super) fn prefetch_lines<'a, 'h>(
+        &self,
+        places: impl Iterator<Item = (PlaceRef<'a>, &'h KeyHashes)>,
+    ) {
+        let lines = places.flat_map(|(place, hashes)| {
+            let tenant = place.name.tenant;
+            place.whole_lines().iter().map(move |line| (NameRef { tenant, item: &line.item }, hashes))
+        });
+        self.prefetch_items(lines.take(LINES_MAX));
+    }
+
+    /// Prefetches the records of holds, and the slots of their lines.
+    pub(super) fn prefetch_holds<'a>(&self, holds: impl Iterator<Item = &'a HoldId>) {
+        let slot_of = |bucket, slot| self.buckets.get(&bucket)?.slot(slot);
+        let slots: SmallVec<_, PREFETCH_MAX> =
+            holds.filter_map(|id| Some((slot_of(id.address().bucket, id.slot)?, id))).collect();
+        let chunks = slots.iter().filter_map(|(slot, id)| slot.chunk(chunk_of(id.sequence)));
+        prefetch_bytes(chunks);
+        let mut lines = SmallVec::<_, LINES_MAX>::new();
+        for (slot, id) in &slots {
+            let cart = slot.record(id.sequence).and_then(|record| record.parts.get::<CartPart>());
+            let sites = cart.into_iter().flat_map(|cart| cart.terms.sites);
+            lines.extend(sites.map(|site| (site.bucket, id.slot)));
+        }
+        let lines = lines.into_iter().take(LINES_MAX);
+        let lines: SmallVec<_, LINES_MAX> =
+            lines.filter_map(|(bucket, slot)| slot_of(bucket, slot)).collect();
+        // Only a line's key would tell its place. Most are among the newest records of their slot.
+        let newest = lines.iter().map(|slot| slot.chunk(chunk_of(slot.next.saturating_sub(1))));
+        prefetch_bytes(newest.flatten());
     }
 
     /// Prefetches for placements on different items. Each loop follows one level of pointers.
@@ -174,4 +214,10 @@ fn prefetch_slots<'b, 'h>(places: impl Iterator<Item = (&'b Bucket, &'h KeyHashe
     black_box(slots.iter().filter(|(slot, hashes)| slot.prefetch_key(hashes.fragment)).count());
     black_box(slots.iter().map(|(slot, _)| slot.prefetch_tail()).fold(0, usize::wrapping_add));
     black_box(slots.iter().filter(|(slot, hashes)| slot.prefetch_group(hashes.buyer)).count());
+}
+
+fn prefetch_bytes<'a>(all: impl Iterator<Item = &'a [u8]>) {
+    let all: SmallVec<_, LINES_MAX> = all.collect();
+    let lines = all.iter().flat_map(|bytes| bytes.iter().step_by(CACHE_LINE_BYTES));
+    black_box(lines.fold(0, |bits, byte| bits | byte));
 }

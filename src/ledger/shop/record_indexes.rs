@@ -27,7 +27,6 @@ pub(crate) struct OptionalIndexes {
 /// A record's shares before a change.
 pub(crate) struct ShopShares {
     indexes: OptionalIndexes,
-    cart: CartShare,
     references: ReferenceShare,
     claim: Option<Claim>,
     wait: Option<WaitListEntry>,
@@ -37,6 +36,7 @@ pub(crate) struct ShopShares {
 
 /// A record's shares of the state that its bucket keeps.
 pub(crate) struct BucketShares {
+    cart: CartShare,
     shipments: ShipShare,
     seats: Option<UnitShare>,
     time_of_sale: Option<u64>,
@@ -46,6 +46,7 @@ impl BucketShares {
     #[inline]
     fn of(record: &HoldRecord<'_>) -> BucketShares {
         BucketShares {
+            cart: CartShare::of(record),
             shipments: ShipShare::of(record),
             seats: UnitShare::of(record),
             time_of_sale: record.time_of_sale(),
@@ -66,7 +67,6 @@ impl OptionalIndexes {
         let references = self.is_book.then(|| ReferenceShare::of(at, record, &context.hasher));
         ShopShares {
             indexes: self,
-            cart: CartShare::of(record),
             references: references.unwrap_or_default(),
             claim: if self.has_claim_queue { Claim::of(record) } else { None },
             wait: WaitListEntry::of(slot, sequence, record),
@@ -75,15 +75,17 @@ impl OptionalIndexes {
         }
     }
 
-    /// Takes a record out of the shard's indexes. Returns its share of the bucket's shipments.
+    /// Takes a record out of the shard's indexes. Returns the shares for
+    /// [`Bucket::remove_shop_shares`].
     pub(crate) fn remove(
         self,
         at: RecordAddress,
         record: &HoldRecord<'_>,
         context: &mut LedgerContext,
-    ) -> ShipShare {
+    ) -> BucketShares {
         let bucket = at.bucket;
-        context.carts.replace(at, CartShare::of(record), CartShare::default(), context.now);
+        let shares = BucketShares::of(record);
+        context.carts.replace(at, shares.cart, CartShare::default(), context.now);
         if self.has_claim_queue {
             context.claims.note(at, Claim::of(record), None);
         }
@@ -98,7 +100,7 @@ impl OptionalIndexes {
                 erased.extend(ErasedLine::of(record));
             }
         }
-        ShipShare::of(record)
+        shares
     }
 }
 
@@ -120,14 +122,15 @@ impl ShopShares {
             let references = ReferenceShare::of(at, changed, &context.hasher);
             context.references.replace(bucket, self.references, references);
         }
-        context.carts.replace(at, self.cart, CartShare::of(changed), context.now);
+        let shares = BucketShares::of(changed);
+        context.carts.replace(at, self.sums.cart, shares.cart, context.now);
         if changed.awaits_shipment() != self.awaits_shipment {
             context.shipping.note(at, changed, self.indexes.is_book, !self.awaits_shipment);
         }
         if self.indexes.has_claim_queue {
             context.claims.note(at, self.claim, Claim::of(changed));
         }
-        BucketShares::of(changed)
+        shares
     }
 }
 
@@ -157,7 +160,9 @@ impl Bucket {
         context: &mut LedgerContext,
     ) {
         let RecordAddress { slot, sequence, .. } = at;
-        context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
+        let cart = CartShare::of(record);
+        context.carts.replace(at, CartShare::default(), cart, context.now);
+        self.count_unfinished(CartShare::default(), cart);
         if record.awaits_shipment() {
             context.shipping.note(at, record, self.is_book, true);
         }
@@ -178,7 +183,7 @@ impl Bucket {
         self.list_sale(at, None, record.time_of_sale());
     }
 
-    /// Updates the bucket's shipments, times of sale and seats to a changed record.
+    /// Updates the bucket's carts, shipments, times of sale and seats to a changed record.
     #[inline]
     pub(crate) fn replace_shop_shares(
         &mut self,
@@ -188,6 +193,7 @@ impl Bucket {
         context: &mut LedgerContext,
     ) {
         let RecordAddress { slot, sequence, .. } = at;
+        self.count_unfinished(before.sums.cart, after.cart);
         self.count_shipments(slot, before.sums.shipments, after.shipments);
         self.list_sale(at, before.sums.time_of_sale, after.time_of_sale);
         self.move_units(
@@ -196,5 +202,12 @@ impl Bucket {
             after.seats.as_ref(),
             context,
         );
+    }
+
+    /// Takes a record that leaves memory out of the bucket's sums. Its seats stay as they are.
+    pub(crate) fn remove_shop_shares(&mut self, at: RecordAddress, shares: &BucketShares) {
+        self.count_unfinished(shares.cart, CartShare::default());
+        self.count_shipments(at.slot, shares.shipments, ShipShare::default());
+        self.list_sale(at, shares.time_of_sale, None);
     }
 }

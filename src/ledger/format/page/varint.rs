@@ -2,6 +2,11 @@
 //!
 //! Each value has one encoding, and the reader rejects all others. The reader never allocates.
 
+/// The most bytes of one value.
+const BYTES_MAX: usize = 10;
+/// The most values that [`put_all`] takes.
+const VALUES_MAX: usize = 9;
+
 /// Appends `value`, seven bits a byte, least significant first.
 #[inline]
 pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
@@ -15,7 +20,22 @@ pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
 /// Appends each value as [`put_u64`] does.
 #[inline]
 pub(crate) fn put_all<const N: usize>(out: &mut Vec<u8>, values: [u64; N]) {
-    values.into_iter().for_each(|value| put_u64(out, value));
+    const { assert!(N <= VALUES_MAX) };
+    // Each push onto `out` would load and store its length and check its capacity.
+    let mut bytes = [0; VALUES_MAX * BYTES_MAX];
+    let mut free = bytes.iter_mut();
+    for mut value in values {
+        for byte in free.by_ref() {
+            if value < 0x80 {
+                *byte = value as u8;
+                break;
+            }
+            *byte = value as u8 | 0x80;
+            value >>= 7;
+        }
+    }
+    let unused = free.len();
+    out.extend_from_slice(&bytes[..bytes.len().saturating_sub(unused)]);
 }
 
 /// Appends the length of `bytes`, then `bytes`.

@@ -72,7 +72,7 @@ impl Bucket {
         retention: Retention,
         context: &LedgerContext,
     ) -> Option<u64> {
-        if context.carts.keeps(self.key, hour) {
+        if self.holds.unfinished.contains_key(&hour) {
             return None;
         }
         let end = retention.end_of(hour, stage);

@@ -28,6 +28,8 @@ pub(crate) struct BucketHolds {
     pub(crate) generations: SmallMap<u64, u64>,
     /// Records that are kept for their sale only, by hour of placement.
     pub(crate) sales: SmallMap<u64, u64>,
+    /// The unfinished carts and lines, by hour of placement (`shop/cart/index.rs`).
+    pub(crate) unfinished: SmallMap<u64, u64>,
     /// The records that were ever sold, by their time of sale.
     pub(crate) sale_times: SaleTimes,
     /// The records in `sales` that have unshipped units.
@@ -53,6 +55,7 @@ impl Empty for BucketHolds {
         counts: HoldCounts { held: 0, sold: 0, ended: 0, retained: 0 },
         generations: SmallMap::new(),
         sales: SmallMap::new(),
+        unfinished: SmallMap::new(),
         sale_times: SaleTimes::new(),
         unshipped: SmallMap::new(),
         kept_until: SmallMap::new(),

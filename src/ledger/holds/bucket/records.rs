@@ -201,9 +201,8 @@ impl Bucket {
         let Some(record) = HoldRecord::decode(bytes) else { return };
         let KeyHashes { fragment, buyer, .. } = context.hasher.hashes(record.buyer, record.key);
         let contribution = Contribution::of(&record);
-        let shipments = indexes.remove(at, &record, context);
+        let shares = indexes.remove(at, &record, context);
         let stage = Stage::of(&record);
-        let time_of_sale = record.time_of_sale();
         let hour = record.placed_at / HOUR_MS;
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
@@ -212,8 +211,7 @@ impl Bucket {
         if !contribution.is_retained {
             self.leave_generation(stage, hour);
         }
-        self.count_shipments(slot, shipments, Default::default());
-        self.list_sale(at, time_of_sale, None);
+        self.remove_shop_shares(at, &shares);
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), context);
         let records = self.holds.slots.get_mut(slot);

@@ -84,10 +84,7 @@ impl Ledger {
     /// Returns the units of an item's unexpired holds on this shard. The result is positive as long
     /// as a cart on the item owes its lines an end.
     pub(crate) fn held_here(&self, key: ItemRef) -> u64 {
-        let held = |bucket: &Bucket| {
-            let unfinished = self.context.carts.unfinished_in(bucket.key);
-            bucket.live(self.now().0).max(unfinished)
-        };
+        let held = |bucket: &Bucket| bucket.live(self.now().0).max(bucket.unfinished_records());
         self.buckets_of(key).map(held).fold(0, u64::saturating_add)
     }
 }

@@ -201,7 +201,7 @@ impl HoldSlot {
         self.next = self.next.max(sequence.saturating_add(1));
         match &mut self.form {
             Small(small) => {
-                small.chunk.reserve_exact(record.len().saturating_add(chunk::HEAD_BYTES_MAX));
+                small.chunk.reserve_exact(record.len().saturating_add(chunk::HEAD_BYTES_MAX + 8));
                 chunk::append(&mut small.chunk, position_in_chunk(sequence), record);
             }
             Large(large) => large.append(sequence, record),

@@ -2,15 +2,14 @@
 //!
 //! A line is *unfinished* while it is held, and a cart until its lines have acknowledged its end.
 //! Either is unfinished again until its lines have acknowledged a return (`returns.rs`).
-//! An unfinished record is not forgotten, and its item cannot be deleted.
+//! An unfinished record is not forgotten, and its item cannot be deleted. Its bucket counts it.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use super::CartProgress;
 use super::settle::SETTLED_LINES_MAX;
-use crate::holds::bucket::HOUR_MS;
+use crate::holds::bucket::{Bucket, HOUR_MS};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::{BucketRef, HoldId, HoldView, ItemRef, Ledger, NameRef, RecordAddress, UnixMs};
 
@@ -30,8 +29,6 @@ impl HoldId {
 
 #[derive(Debug, Default)]
 pub(crate) struct CartIndex {
-    /// The number of unfinished records by bucket and hour of placement.
-    pub(crate) unfinished: BTreeMap<(BucketRef, u64), u64>,
     /// The holds that owe lines an end or a return, each with the time of its decision or load.
     pub(crate) owing: BTreeMap<RecordAddress, UnixMs>,
     /// The holds that have begun to owe during this entry, and await `settle.rs`.
@@ -72,8 +69,7 @@ impl CartIndex {
         self.lines_left = SETTLED_LINES_MAX;
     }
 
-    /// Follows a change of one record. If a record becomes finished or unfinished, its command must
-    /// call `Ledger::schedule_forgetting`.
+    /// Follows a change of one record.
     #[inline]
     pub(crate) fn replace(
         &mut self,
@@ -85,18 +81,6 @@ impl CartIndex {
         if old == new {
             return;
         }
-        if let Some(hour) = new.unfinished {
-            let count = self.unfinished.entry((at.bucket, hour)).or_default();
-            *count = count.saturating_add(1);
-        }
-        if let Some(hour) = old.unfinished
-            && let Entry::Occupied(mut count) = self.unfinished.entry((at.bucket, hour))
-        {
-            match count.get().saturating_sub(1) {
-                0 => count.remove(),
-                fewer => count.insert(fewer),
-            };
-        }
         if new.owes {
             self.owing.insert(at, now);
             self.newly_owing.push_back(at);
@@ -104,16 +88,34 @@ impl CartIndex {
             self.owing.remove(&at);
         }
     }
+}
 
-    /// Returns whether a generation of a bucket's records must be kept beyond its retention.
-    pub(crate) fn keeps(&self, bucket: BucketRef, hour: u64) -> bool {
-        self.unfinished.contains_key(&(bucket, hour))
+impl Bucket {
+    /// Follows a change of one record. If a record becomes finished or unfinished, its command must
+    /// call `Ledger::schedule_forgetting`.
+    #[inline]
+    pub(crate) fn count_unfinished(&mut self, old: CartShare, new: CartShare) {
+        if old.unfinished == new.unfinished {
+            return;
+        }
+        let by_hour = &mut self.holds.unfinished;
+        if let Some(hour) = new.unfinished {
+            let count = by_hour.or_default(hour);
+            *count = count.saturating_add(1);
+        }
+        if let Some(hour) = old.unfinished
+            && let Some(count) = by_hour.get_mut(&hour)
+        {
+            *count = count.saturating_sub(1);
+            if *count == 0 {
+                by_hour.remove(&hour);
+            }
+        }
     }
 
-    /// Returns the number of records that forbid deleting a bucket.
-    pub(crate) fn unfinished_in(&self, bucket: BucketRef) -> u64 {
-        let hours = self.unfinished.range((bucket, 0)..=(bucket, u64::MAX));
-        hours.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    /// Returns the number of records that forbid deleting the bucket.
+    pub(crate) fn unfinished_records(&self) -> u64 {
+        self.holds.unfinished.values().fold(0, |sum, count| sum.saturating_add(*count))
     }
 }
 
@@ -122,9 +124,10 @@ impl Ledger {
     /// That matters only for the first or the last such record, and only in the oldest hour.
     #[inline]
     pub(crate) fn schedule_after_cart(&mut self, key: BucketRef, hour: u64, is_finished: bool) {
-        let unfinished = || self.context.carts.unfinished.get(&(key, hour)).copied().unwrap_or(0);
-        let oldest = self.buckets.get(&key).and_then(|it| it.holds.generations.first_key());
-        if oldest.is_none_or(|oldest| *oldest >= hour) && unfinished() == u64::from(!is_finished) {
+        let Some(Bucket { holds, .. }) = self.buckets.get(&key) else { return };
+        let unfinished = holds.unfinished.get(&hour).copied().unwrap_or(0);
+        let oldest = holds.generations.first_key();
+        if oldest.is_none_or(|oldest| *oldest >= hour) && unfinished == u64::from(!is_finished) {
             self.schedule_forgetting(key);
         }
     }
@@ -167,6 +170,6 @@ impl Ledger {
     /// Returns whether an item has unfinished carts or lines on this shard.
     pub fn has_unfinished_carts(&self, name: NameRef<'_>) -> bool {
         let Some((item, _)) = self.named(name) else { return false };
-        self.buckets_of(item).any(|bucket| self.context.carts.unfinished_in(bucket.key) > 0)
+        self.buckets_of(item).any(|bucket| bucket.unfinished_records() > 0)
     }
 }

@@ -122,9 +122,7 @@ fn end_of_line(
 
 impl Ledger {
     fn unfinished_records(&self) -> Vec<RecordAddress> {
-        let mut keys: Vec<_> = self.context.carts.unfinished.keys().map(|(key, _)| *key).collect();
-        keys.dedup();
-        let buckets = keys.iter().filter_map(|key| self.buckets.get(key));
+        let buckets = self.buckets.values().filter(|bucket| bucket.unfinished_records() > 0);
         let records = buckets.flat_map(|bucket| bucket.records());
         let unfinished =
             records.filter(|(_, record)| CartShare::of(record) != CartShare::default());

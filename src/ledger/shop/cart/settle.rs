@@ -58,6 +58,9 @@ impl Ledger {
         lines.end = LineEnd::Sold(confirm.sold_at);
         self.end_lines(&mut lines);
         self.schedule_forgetting(at.bucket);
+        if self.context.unanswered {
+            return Some(Answer::Settled);
+        }
         let mut answer = self.answer_at(at, false);
         if let Answer::Hold { hold, .. } = &mut answer {
             self.attach_known_lines(hold, &lines.ended);

@@ -137,6 +137,9 @@ impl Ledger {
                     link.latest.0.saturating_sub(life.held_since).min(life.longest_ms);
             }));
         }
+        if is_gathered && self.context.unanswered {
+            return Some(Answer::Settled);
+        }
         if is_gathered {
             return Some(self.answer_at(at, false));
         }

@@ -71,7 +71,11 @@ impl ShippingIndex {
             None => (at, ShippingChange::HeadBegan),
         };
         let change = if has_begun { began } else { ShippingChange::Ceased };
-        self.noted.push(NotedOrder { head, change });
+        // The records of one order usually change one after the other.
+        match self.noted.last_mut() {
+            Some(last) if last.head == head => last.change = last.change.min(change),
+            Some(_) | None => self.noted.push(NotedOrder { head, change }),
+        }
     }
 
     fn count_unlisted(&mut self, bucket: BucketRef, has_begun: bool) {

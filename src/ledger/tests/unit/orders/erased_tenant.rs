@@ -55,7 +55,7 @@ fn indexes(ledger: &Ledger) -> Vec<String> {
     vec![
         format!("{:?}", (&context.due, &context.forget, &context.window_events)),
         format!("{:?}", (&context.unsettled, &context.items_with_duties, &context.paused_items)),
-        format!("{:?}", (&context.carts.unfinished, &context.carts.owing)),
+        format!("{:?}", context.carts.owing),
         format!("{:?}", (&context.totals.bundles, &context.totals.spread)),
         format!("{:?}", (&context.buyers, context.waiting.next_due())),
         format!("{:?}", context.references),

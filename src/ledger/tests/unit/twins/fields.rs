@@ -100,7 +100,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         // Set only offline.
     } = context;
     let carts =
-        (references, names.order_books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
+        (references, names.order_books(), Vec::from_iter(carts.owing.keys()));
     let timers = (calendar_offset_ms, due, forget, window_events, sweeps_left, retains_sales_alone);
     let items = (Vec::from_iter(names.values()), items_with_duties, paused_items);
     (items, meta_digest_share, carts, timers, unsettled)
@@ -156,7 +156,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         holds.counts.retained,
         holds.shipped,
     );
-    let hours = [&holds.generations, &holds.sales, &holds.unshipped]
+    let hours = [&holds.generations, &holds.sales, &holds.unshipped, &holds.unfinished]
         .map(|hours| Vec::from_iter(hours.iter()));
     let timers =
         (Vec::from_iter(holds.due_order.keys()), holds.forget_at, holds.kept_until.to_tree());
@@ -250,7 +250,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
             "seats on request",
             bucket(&|it| it.hall.as_ref().is_some_and(|it| it.free_on_request() > Some(0))),
         ),
-        ("an unfinished cart or line", !context.carts.unfinished.is_empty()),
+        ("an unfinished cart or line", bucket(&|it| it.unfinished_records() > 0)),
         ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.bucket.home != shard)),
         ("a bundle", item(StoredItem::is_bundle)),
         ("an owed return", ledger.owing_carts(None).any(|it| it.1.owed_returns().is_some())),
