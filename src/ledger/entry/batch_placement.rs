@@ -159,7 +159,9 @@ impl Ledger {
                     if at >= holds_warm_until && !rest.is_empty() {
                         holds_warm_until = at.saturating_add(PREFETCH_MAX);
                         self.prefetch_holds((at..holds_warm_until).filter_map(|at| {
-                            let Scope::Hold { hold, .. } = batch.other(at)?.scope() else { return None };
+                            let Scope::Hold { hold, .. } = batch.other(at)?.scope() else {
+                                return None;
+                            };
                             Some(hold)
                         }));
                     }

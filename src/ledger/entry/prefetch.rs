@@ -109,7 +109,10 @@ impl Ledger {
     ) {
         let lines = places.flat_map(|(place, hashes)| {
             let tenant = place.name.tenant;
-            place.whole_lines().iter().map(move |line| (NameRef { tenant, item: &line.item }, hashes))
+            place
+                .whole_lines()
+                .iter()
+                .map(move |line| (NameRef { tenant, item: &line.item }, hashes))
         });
         self.prefetch_items(lines.take(LINES_MAX));
     }

@@ -35,6 +35,8 @@ use crate::stock::TakenUnits;
 
 /// The maximum number of one buyer's holds checked for expiry. The rest count as unexpired.
 const BUYERS_HOLDS_MAX: usize = 1_024;
+/// The bytes by which its sale lengthens a line. With room for them, its chunk need not move.
+const SALE_BYTES: usize = 8;
 
 /// A bucket's records whose buyer (or key) hashes here.
 #[derive(Debug)]
@@ -201,7 +203,8 @@ impl HoldSlot {
         self.next = self.next.max(sequence.saturating_add(1));
         match &mut self.form {
             Small(small) => {
-                small.chunk.reserve_exact(record.len().saturating_add(chunk::HEAD_BYTES_MAX + 8));
+                let room = chunk::HEAD_BYTES_MAX + SALE_BYTES;
+                small.chunk.reserve_exact(record.len().saturating_add(room));
                 chunk::append(&mut small.chunk, position_in_chunk(sequence), record);
             }
             Large(large) => large.append(sequence, record),

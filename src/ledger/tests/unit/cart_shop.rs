@@ -148,7 +148,8 @@ pub(super) fn load(shard: ShardId, pages: &Database) -> Ledger {
 pub(super) fn restarted(ledger: &mut Ledger) -> Ledger {
     let derived = |it: &Ledger| {
         let owing: Vec<_> = it.context.carts.owing.keys().copied().collect();
-        let unfinished = Vec::from_iter(it.buckets.values().map(|it| it.holds.unfinished.to_tree()));
+        let unfinished =
+            Vec::from_iter(it.buckets.values().map(|it| it.holds.unfinished.to_tree()));
         (it.digest(), owing, unfinished, it.context.forget.clone())
     };
     let loaded = reloaded(ledger);

@@ -99,8 +99,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         scratch: _,
         // Set only offline.
     } = context;
-    let carts =
-        (references, names.order_books(), Vec::from_iter(carts.owing.keys()));
+    let carts = (references, names.order_books(), Vec::from_iter(carts.owing.keys()));
     let timers = (calendar_offset_ms, due, forget, window_events, sweeps_left, retains_sales_alone);
     let items = (Vec::from_iter(names.values()), items_with_duties, paused_items);
     (items, meta_digest_share, carts, timers, unsettled)
