@@ -2,9 +2,10 @@
 //!
 //! Every reading is as current as a linearizable one.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
-use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX};
+use holdfast_client::api::LIST_LIMIT_MAX;
 use holdfast_client::{CallError, Client, ItemInfo, Problem, StockRow, path_segment};
 use holdfast_server::http::NAMED_ITEMS_MAX;
 use http::Method;
@@ -38,7 +39,7 @@ pub(crate) struct ItemReading {
     pub(crate) item: Value,
     availability: Option<Value>,
     /// The first page.
-    pub(super) adjustments: Option<AdjustmentList>,
+    pub(crate) adjustments: Option<Value>,
     links: Option<Vec<Value>>,
     pub(crate) audit: Option<Value>,
 }
@@ -141,20 +142,20 @@ impl<'a> ItemBatches<'a> {
     }
 
     /// Returns an item's availability, or `None` if the item was deleted meanwhile.
-    pub(super) async fn availability(
+    pub(super) async fn availability<'r>(
         &self,
-        reading: &ItemReading,
-    ) -> Result<Option<Value>, CallError> {
+        reading: &'r ItemReading,
+    ) -> Result<Option<Cow<'r, Value>>, CallError> {
         match &reading.availability {
-            Some(known) => Ok(Some(known.clone())),
-            None => self.find(&availability_path(&reading.name()?)).await,
+            Some(known) => Ok(Some(Cow::Borrowed(known))),
+            None => Ok(self.find(&availability_path(&reading.name()?)).await?.map(Cow::Owned)),
         }
     }
 
     /// As [`ItemBatches::availability`]. A deleted item has no units.
     pub(crate) async fn stock(&self, reading: &ItemReading) -> Result<StockRow, CallError> {
         let stock = self.availability(reading).await?;
-        stock.as_ref().map_or(Ok(StockRow::default()), decode_stock)
+        stock.as_deref().map_or(Ok(StockRow::default()), decode_stock)
     }
 
     /// Returns whether an item is linked to another cluster.
@@ -219,6 +220,11 @@ impl<'a> ItemBatches<'a> {
 impl ItemReading {
     pub(crate) fn name(&self) -> Result<String, CallError> {
         decode(&self.item).map(|ListedName { item }| item)
+    }
+
+    /// Returns false if the item is known to have no links.
+    pub(crate) fn may_have_links(&self) -> bool {
+        self.links.as_ref().is_none_or(|links| !links.is_empty())
     }
 
     pub(crate) fn info(&self) -> Result<ItemInfo, CallError> {

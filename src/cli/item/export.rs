@@ -151,7 +151,7 @@ async fn read_rows(batches: &ItemBatches<'_>, console: Console) -> Result<Export
         .for_each(&[ItemDetail::Availability], async |reading| {
             // An item may have been deleted since it was listed.
             let Some(stock) = batches.availability(&reading).await? else { return Ok(()) };
-            let row = row_of(reading.info()?, reading.item, &stock)?;
+            let row = row_of(reading.info()?, reading.item.clone(), &stock)?;
             incomplete += usize::from(row.last().is_some_and(Value::is_string));
             Ok(rows.push(&row)?)
         })
@@ -217,7 +217,7 @@ async fn read_count_rows(
                 left_out += 1;
                 return Ok(());
             }
-            match ShelfReading::of(batches, &reading).await? {
+            match ShelfReading::of(batches, &reading, &info).await? {
                 Some(ShelfReading { is_countable: true, on_hand, shipped, revision, .. }) => {
                     rows.push(&[
                         info.item.into(),

@@ -19,7 +19,7 @@ pub(crate) async fn find_item(client: &Client, item: &str) -> Result<Option<Item
 
 /// Reads an availability or a row of stock.
 pub(crate) fn decode_stock(body: &Value) -> Result<StockRow, CallError> {
-    decode(&with_known_state::<SaleState>(body))
+    decode(body).or_else(|_| decode(&with_known_state::<SaleState>(body)))
 }
 
 /// Reads the current figures. An item that does not exist has no units.

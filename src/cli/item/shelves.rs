@@ -1,6 +1,6 @@
 //! The figures that a count starts from.
 
-use holdfast_client::CallError;
+use holdfast_client::{CallError, ItemInfo};
 
 use super::batches::{ItemBatches, ItemReading};
 use super::outline::{decode_stock, sells_on_several_shards};
@@ -26,6 +26,7 @@ impl ShelfReading {
     pub(super) async fn of(
         batches: &ItemBatches<'_>,
         reading: &ItemReading,
+        item: &ItemInfo,
     ) -> Result<Option<ShelfReading>, CallError> {
         let Some(stock) = batches.availability(reading).await? else { return Ok(None) };
         let stock = decode_stock(&stock)?;
@@ -37,7 +38,7 @@ impl ShelfReading {
             total: stock.total,
             held: stock.held,
             unshipped: stock.sold.saturating_sub(stock.shipped),
-            is_countable: !stock.named_units && !sells_on_several_shards(&reading.info()?),
+            is_countable: !stock.named_units && !sells_on_several_shards(item),
         }))
     }
 }

@@ -46,11 +46,12 @@ pub(super) fn groups<'a>(sales: &[&'a PaidSale]) -> Vec<RowGroup<'a>> {
     groups.into_values().collect()
 }
 
-/// Checks some rows. Unless `searches_all`, it reads one page, in which rows may be pending.
+/// Checks some rows. Ends at the first page for which `goes_on` is false, in which rows may be
+/// pending.
 pub(super) async fn check(
     client: &Client,
     sales: &[&PaidSale],
-    searches_all: bool,
+    goes_on: impl Fn(&SalesCheckBody) -> bool,
 ) -> Result<SalesCheckBody, CallError> {
     let mut body = json!({"rows": Vec::from_iter(sales.iter().copied().map(row_body))});
     let mut reasons = HashMap::new();
@@ -74,7 +75,7 @@ pub(super) async fn check(
             }
         }
         match &page.next_cursor {
-            Some(cursor) if searches_all => body["cursor"] = json!(cursor),
+            Some(cursor) if goes_on(&page) => body["cursor"] = json!(cursor),
             Some(_) | None => return Ok(page),
         }
     }

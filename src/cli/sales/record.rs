@@ -132,7 +132,7 @@ async fn record_one(
 ) -> Result<Answered, CliError> {
     let PaidSale { scope: KeyScope { name, region, buyer, key }, quantity, seats, .. } = sale;
     if !is_further {
-        let found = check(client, &[sale], true).await.map_err(check_failure)?.rows.remove(0);
+        let found = check(client, &[sale], |_| true).await.map_err(check_failure)?.rows.remove(0);
         match (found.result, found.hold) {
             (CheckResult::Known, Some(id)) => {
                 return Ok(client.get(&format!("/v1/holds/{id}")).await?);

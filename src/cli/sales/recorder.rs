@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use futures_util::{StreamExt, stream};
 use holdfast_client::{Answered, CallError, Client, Problem, Reservation};
 use holdfast_ledger::shop::paid::{CHECKED_ROWS_MAX, PaidSale, SeatQueue, purchases};
-use holdfast_server::http::{CheckResult, CheckWarning, CheckedRowBody, SaleCallBody};
+use holdfast_server::http::{
+    CheckResult, CheckWarning, CheckedRowBody, SaleCallBody, SalesCheckBody,
+};
 use http::Method;
 
 use super::check::{RowGroup, check, check_failure, groups};
@@ -46,7 +48,7 @@ pub(super) enum RowState {
 /// The rows that one pass over the file records.
 #[derive(Clone, Copy, PartialEq)]
 enum RecordPass {
-    /// As `Plain`, but leaves out the rows that need a long search, so that those can share one.
+    /// As `Plain`, but leaves out a few rows that need a long search, so that those can share one.
     Quick,
     /// The rows without a predecessor.
     Plain,
@@ -60,6 +62,8 @@ pub(super) struct SalesRecorder<'a> {
     sales: HashMap<usize, &'a PaidSale>,
     queue: SeatQueue,
     rows: &'a mut BTreeMap<usize, RowProgress>,
+    /// Whether some rows wait for a later pass. No later row may then take their units.
+    has_deferred: bool,
     /// The items of the new sales.
     items: BTreeSet<String>,
 }
@@ -77,8 +81,15 @@ impl<'a> SalesRecorder<'a> {
         let queue = SeatQueue::of(sales.iter().copied());
         let may_wait = sales.iter().any(|it| it.predecessor.is_some() || !it.seats.is_empty());
         let sales = sales.iter().map(|sale| (sale.row, *sale)).collect();
-        let mut recorder =
-            SalesRecorder { client, pace, sales, queue, rows, items: BTreeSet::new() };
+        let mut recorder = SalesRecorder {
+            client,
+            pace,
+            sales,
+            queue,
+            rows,
+            has_deferred: false,
+            items: BTreeSet::new(),
+        };
         recorder.pass(&open, RecordPass::Quick).await?;
         recorder.pass(&open, RecordPass::Plain).await?;
         let mut done = None;
@@ -146,7 +157,13 @@ impl<'a> SalesRecorder<'a> {
         let identity = |it: &SaleCallBody| (it.path.clone(), it.key.clone(), it.body.to_string());
         let mut sent = HashSet::new();
         while !slice.is_empty() {
-            let page = check(self.client, &slice.concat(), pass != RecordPass::Quick).await?;
+            let goes_on = |page: &SalesCheckBody| {
+                let pending = page.rows.iter().filter(|it| it.result == CheckResult::Pending);
+                let fills_search = pending.count() * 2 > page.rows.len();
+                pass != RecordPass::Quick || (fills_search && !self.has_deferred)
+            };
+            let page = check(self.client, &slice.concat(), goes_on).await?;
+            self.has_deferred |= page.next_cursor.is_some();
             let missing = page.rows.iter().filter(|it| it.result == CheckResult::Missing);
             let missing: HashSet<_> = missing.map(|it| it.row).collect();
             let known = page.rows.iter().filter(|it| it.result == CheckResult::Known);

@@ -17,11 +17,12 @@ use holdfast_server::clock::WallClock;
 use holdfast_server::whole_file::write_whole;
 use serde_json::{Value, json};
 
-use crate::item::outline::{ListedName, decode_item, decode_stock};
+use crate::item::batches::{ItemBatches, ItemDetail, ItemReading};
+use crate::item::outline::{ListedName, decode_stock};
 use crate::output::format::counted;
 use crate::output::{list_in, progress, table};
 use crate::pace::CallPace;
-use crate::request::{for_each_listed, for_each_page, item_path};
+use crate::request::{for_each_listed, for_each_page, item_path, next_cursor};
 use crate::response::decode;
 use crate::{CliError, GlobalArgs};
 
@@ -143,7 +144,11 @@ fn create_files(dir: &Path) -> Result<BTreeMap<&'static str, ExportFile>, CliErr
 impl TenantExport {
     /// Three lists say which items have more than their rules, so an idle item costs no call.
     async fn write_items(&self) -> Result<(), CliError> {
-        self.for_each("items", "/v1/items?", async |item| self.write_rules(item).await).await?;
+        let spinner = progress::spinner("exporting the items");
+        let details = [ItemDetail::Adjustments, ItemDetail::Links];
+        let write_rules = async |reading| self.write_rules(reading).await;
+        ItemBatches::of(&self.client).await.for_each(&details, write_rules).await?;
+        drop(spinner);
         self.for_each("stock", "/v1/stock?", async |row| self.write_stock(row).await).await?;
         let ever_sold = "/v1/sales-report?day=1970-01-01&last_day=9000-01-01&zone=UTC&";
         self.for_each("sales", ever_sold, async |row| {
@@ -174,17 +179,22 @@ impl TenantExport {
         .map(drop)
     }
 
-    async fn write_rules(&self, definition: &Value) -> Result<(), CliError> {
-        self.write("items", definition)?;
-        let ItemInfo { item, revision, draw, .. } = decode_item(definition)?;
+    async fn write_rules(&self, reading: ItemReading) -> Result<(), CliError> {
+        self.write("items", &reading.item)?;
+        let ItemInfo { item, draw, .. } = reading.info()?;
         if draw.is_some() {
             self.write("draws", &of_item(self.read(&item, "draw").await?, Some(&item)))?;
         }
-        // Every adjustment and every transfer over a link raises the revision.
-        if revision > 1 {
+        if let Some(all) = reading.adjustments.as_ref().filter(|page| next_cursor(page).is_none()) {
+            for adjustment in list_in(&all["adjustments"]) {
+                self.write("adjustments", &of_item(adjustment.clone(), Some(&item)))?;
+            }
+        } else {
             let adjustments = list_path(&item, "adjustments");
             let copied = self.copy_list("adjustments", &adjustments, Some(&item)).await;
             copied.or_else(unless_inapplicable)?;
+        }
+        if reading.may_have_links() {
             self.copy_part("links", &item, "links").await.or_else(unless_inapplicable)?;
         }
         Ok(())

@@ -168,15 +168,14 @@ async fn staleness(
         let path = item_path(&row.item, &format!("/adjustments?limit={limit}{cursor}"));
         let page = match known.take() {
             Some(first) => Some(first),
-            None => {
-                batches.find(&path).await?.as_ref().map(decode::<AdjustmentList>).transpose()?
-            }
+            None => batches.find(&path).await?,
         };
         let Some(page) = page else {
             return Ok(Some(format!(
                 "may be older than an adjustment, and the node found no list of those: {effect}"
             )));
         };
+        let page: AdjustmentList = decode(&page)?;
         history.extend(page.adjustments);
         let ends = history.first().zip(history.last());
         let is_enough = ends.is_none_or(|(newest, oldest)| oldest.at.0 + SPAN_MS <= newest.at.0);

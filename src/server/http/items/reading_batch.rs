@@ -15,7 +15,7 @@ use super::bodies::{ItemBody, StockBody};
 use super::links::{self, LinkBody};
 use super::overview::{check_named_count, named_schema};
 use super::spread::shards_of;
-use super::{adjustments, stock};
+use super::{ITEMS_AT_ONCE, adjustments, stock};
 use crate::http::holds::search::catch_up;
 use crate::http::openapi::parameter::{cursor, limit, one_of, query};
 use crate::http::openapi::route_doc::RouteDoc;
@@ -31,8 +31,6 @@ const PARAMETERS: [&str; 7] =
     ["item", "limit", "cursor", "availability", "adjustments", "links", "audit"];
 /// The newest adjustments that a page has of each item.
 const ADJUSTMENTS_MAX: u32 = 64;
-/// The items between two turns of the thread's other work: about a millisecond.
-const ITEMS_IN_STEP: usize = 64;
 
 /// A page of items with the results of their other reads.
 #[derive(Serialize, ToSchema)]
@@ -158,7 +156,7 @@ impl ItemReader<'_> {
                 page.next_cursor = Some(name.item);
                 break;
             }
-            if number % ITEMS_IN_STEP == 0 {
+            if number % ITEMS_AT_ONCE == 0 {
                 pace.end_step().await;
             }
         }

@@ -159,7 +159,7 @@ impl CountRun<'_> {
                 plans.push(Err(CountOutcome::Unknown));
                 continue;
             };
-            let figures = ShelfReading::of(batches, reading).await?;
+            let figures = ShelfReading::of(batches, reading, &reading.info()?).await?;
             let plan = figures.ok_or(CountOutcome::Unknown).and_then(|figures| {
                 let (basis, outcome) = self.plan(row, figures)?;
                 Ok(PlannedCount { row, basis, shipped: figures.shipped, outcome })
