@@ -57,6 +57,12 @@ impl CallPace {
         }
     }
 
+    /// Runs `work`, which makes this many calls, in its turn.
+    pub(crate) async fn in_turn<T>(&self, calls: usize, work: impl Future<Output = T>) -> T {
+        self.wait_for(calls).await;
+        work.await
+    }
+
     /// Returns the time for such a request, if the tenant has a limit.
     fn take_turn(&self, calls: usize, now: Instant) -> Option<Instant> {
         let share = self.limit?.max(1) as f64 / 2.0;

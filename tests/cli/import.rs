@@ -132,6 +132,16 @@ fn undecided_row_is_read_again_before_it_is_repeated() {
     assert_eq!(node.got().iter().filter(|got| got.line.starts_with("POST")).count(), 1);
 }
 
+/// A stopped import said "0 updated" although a batch had lowered its totals.
+#[test]
+fn stopped_import_counts_the_rows_that_may_have_changed() {
+    let ok = |body: Value| scripted::json(200, &body.to_string());
+    let page = || ok(json!({"items": [{"item": scripted::item(&json!({"limit_per_buyer": 1}))}]}));
+    let node = Scripted::start(vec![ok(json!({})), page(), page(), problem(403, "forbidden")]);
+    let report = import(&node.url(), &["--update"], "item,limit_per_buyer\nx,2", 1);
+    assert_eq!([&report["updated"], &report["remaining"], &report["in_doubt"]], [0, 1, 1]);
+}
+
 #[test]
 fn every_way_to_save_a_list_gives_the_same_item() {
     let url = shop();

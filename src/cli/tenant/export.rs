@@ -22,7 +22,7 @@ use crate::item::outline::{ListedName, decode_stock};
 use crate::output::format::counted;
 use crate::output::{list_in, progress, table};
 use crate::pace::CallPace;
-use crate::request::{for_each_listed, for_each_page, item_path, next_cursor};
+use crate::request::{for_each_page, item_path, next_cursor};
 use crate::response::decode;
 use crate::{CliError, GlobalArgs};
 
@@ -57,6 +57,7 @@ struct ExportFile {
 
 struct TenantExport {
     client: Client,
+    pace: CallPace,
     files: RefCell<BTreeMap<&'static str, ExportFile>>,
 }
 
@@ -67,7 +68,8 @@ impl TenantExportArgs {
         let began_at = Timestamp(WallClock::system().now().0);
         let order_book = client.get("/v1/order-book").await?.body;
         self.check_exists(&client).await?;
-        let export = TenantExport { client, files: RefCell::new(create_files(&self.to)?) };
+        let pace = CallPace::of(&client).await;
+        let export = TenantExport { client, pace, files: RefCell::new(create_files(&self.to)?) };
         export.write_items().await?;
         export.write_orders().await?;
         export.copy_list("webhooks", "/v1/webhooks?", None).await.or_else(unless_hidden)?;
@@ -166,9 +168,9 @@ impl TenantExport {
         visit: impl AsyncFn(&Value) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         let spinner = progress::spinner(format!("exporting the {what}"));
-        let at_once = CallPace::of(&self.client).await.calls_at_once();
+        let at_once = self.pace.calls_at_once();
         let mut done = 0;
-        for_each_page(&self.client, &format!("{list}limit={LIST_LIMIT_MAX}"), async |page| {
+        self.for_each_page(&format!("{list}limit={LIST_LIMIT_MAX}"), async |page| {
             let entries = stream::iter(list_in(page)).map(Ok);
             entries.try_for_each_concurrent(at_once, |entry| visit(entry)).await?;
             done += list_in(page).len();
@@ -176,7 +178,20 @@ impl TenantExport {
             Ok(())
         })
         .await
-        .map(drop)
+    }
+
+    /// Visits the pages of a list, at the pace of the tenant's rate limit.
+    async fn for_each_page(
+        &self,
+        path: &str,
+        mut visit: impl AsyncFnMut(&Value) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
+        let visit_and_wait = async |page: &Value| {
+            visit(page).await?;
+            self.pace.wait_for(usize::from(next_cursor(page).is_some())).await;
+            Ok(())
+        };
+        self.pace.in_turn(1, for_each_page(&self.client, path, visit_and_wait)).await.map(drop)
     }
 
     async fn write_rules(&self, reading: ItemReading) -> Result<(), CliError> {
@@ -225,8 +240,8 @@ impl TenantExport {
     }
 
     async fn copy_list(&self, file: &str, path: &str, item: Option<&str>) -> Result<(), CliError> {
-        let write = async |entry: &Value| self.write(file, &of_item(entry.clone(), item));
-        for_each_listed(&self.client, path, write).await
+        let write = |entry: &Value| self.write(file, &of_item(entry.clone(), item));
+        self.for_each_page(path, async |page| list_in(page).iter().try_for_each(write)).await
     }
 
     /// Writes an item's resource, unless its list of the same name is empty.
@@ -239,6 +254,7 @@ impl TenantExport {
     }
 
     async fn read(&self, item: &str, part: &str) -> Result<Value, CallError> {
+        self.pace.wait_for(1).await;
         Ok(self.client.get(&item_path(item, &format!("/{part}"))).await?.body)
     }
 

@@ -111,13 +111,17 @@ impl<'a> DeliveryHistory<'a> {
         let names = rows.iter().map(|row| row.item.as_str());
         let items = Vec::from_iter(names.filter(|item| seen.insert(*item)));
         let bar = progress::bar(items.len() as u64, "items");
-        let at_once = CallPace::of(client).await.calls_at_once();
-        let reads = stream::iter(&items).map(|item| Box::pin(begin_trace(client, item, reason)));
+        let pace = CallPace::of(client).await;
+        let at_once = pace.calls_at_once();
+        let reads = stream::iter(&items)
+            .map(|item| Box::pin(pace.in_turn(2, begin_trace(client, item, reason))));
         let mut traces: Vec<DeliveryTrace> = reads.buffered(at_once).try_collect().await?;
         while let open @ 1.. = traces.iter().filter(|trace| trace.next.is_some()).count() {
             bar.set_position((items.len() - open) as u64);
-            let reads = stream::iter(items.iter().zip(&mut traces))
-                .map(|(item, trace)| Box::pin(read_page(client, item, (reason, date), trace)));
+            let reads = stream::iter(items.iter().zip(&mut traces)).map(|(item, trace)| {
+                let calls = usize::from(trace.next.is_some());
+                Box::pin(pace.in_turn(calls, read_page(client, item, (reason, date), trace)))
+            });
             reads.buffer_unordered(at_once).try_collect::<()>().await?;
         }
         for trace in &mut traces {

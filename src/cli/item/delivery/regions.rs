@@ -105,9 +105,9 @@ async fn read_items(
     if names.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let at_once = CallPace::of(client).await.calls_at_once();
-    let reads = stream::iter(names).map(|name| Box::pin(find_item(client, name)));
-    let found: Vec<Option<ItemInfo>> = reads.buffered(at_once).try_collect().await?;
+    let pace = CallPace::of(client).await;
+    let reads = stream::iter(names).map(|name| Box::pin(pace.in_turn(1, find_item(client, name))));
+    let found: Vec<Option<ItemInfo>> = reads.buffered(pace.calls_at_once()).try_collect().await?;
     Ok(found.into_iter().flatten().map(|item| (item.item.clone(), item)).collect())
 }
 

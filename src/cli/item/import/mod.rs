@@ -77,6 +77,8 @@ struct ImportReport<'a> {
     skipped: usize,
     /// Rows without a known result, because the import stopped early.
     remaining: usize,
+    /// The remaining rows whose writes may have been sent.
+    in_doubt: usize,
     notes: Vec<String>,
     /// The rows that were updated, differ, or were refused or skipped.
     rows: Vec<ReportedRow<'a, RowOutcome>>,
@@ -207,12 +209,17 @@ impl<'a> ImportRun<'a> {
         let bar = progress::bar(writes.len() as u64, "items");
         let report = RefCell::new(report);
         let settle = |row, outcome| {
-            report.borrow_mut().add(row, outcome);
+            let mut report = report.borrow_mut();
+            report.in_doubt -= 1;
+            report.add(row, outcome);
             bar.inc(1);
         };
         let pace = &self.batches.pace;
         let batches = stream::iter(writes).chunks(pace.rows_in_batch(NAMED_ITEMS_MAX)).map(Ok);
-        let write = |rows| Box::pin(write::write_all(self, rows, &settle));
+        let write = |rows: Vec<_>| {
+            report.borrow_mut().in_doubt += rows.len();
+            Box::pin(write::write_all(self, rows, &settle))
+        };
         batches.try_for_each_concurrent(pace.batches_at_once(), write).await
     }
 
@@ -294,7 +301,7 @@ impl<'a> ImportReport<'a> {
         ));
         let is_short = self.rows.is_empty() && self.largest_changes.is_empty();
         let notes = if is_short { 0 } else { self.notes.len() };
-        print_ending(notes, self.dry_run, self.remaining, console);
+        print_ending(notes, self.dry_run, self.remaining, self.in_doubt, console);
     }
 }
 
@@ -304,12 +311,23 @@ fn if_any(count: usize, label: &str) -> String {
 }
 
 /// Prints the lines after a summary. `notes` counts those that rows may have pushed off the screen.
-fn print_ending(notes: usize, is_dry_run: bool, remaining: usize, console: Console) {
+fn print_ending(
+    notes: usize,
+    is_dry_run: bool,
+    remaining: usize,
+    in_doubt: usize,
+    console: Console,
+) {
     if notes > 0 {
         console.message(&format!("see {} above", counted(notes, "note")));
     }
     if is_dry_run {
         console.message("dry run: nothing was changed");
+    } else if in_doubt > 0 {
+        console.message(&format!(
+            "rows remaining: {remaining}, of which up to {in_doubt} have changed their items, \
+             some only in part. Import the file again, or the file that undoes it"
+        ));
     } else if remaining > 0 {
         console.message(&format!("rows remaining: {remaining}. Import the file again"));
     }

@@ -41,7 +41,7 @@ pub(super) struct PlannedCount<'a> {
 /// A request got no answer.
 pub(super) async fn send_all<'a>(
     batches: &ItemBatches<'_>,
-    planned: Vec<PlannedCount<'a>>,
+    planned: impl Iterator<Item = PlannedCount<'a>>,
     mut settle: impl FnMut(&'a CountRow, Option<CountOutcome>),
 ) -> Result<(), CliError> {
     let has_given_up = &Cell::new(false);

@@ -7,6 +7,7 @@
 mod batch;
 mod report;
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -122,20 +123,25 @@ impl CountRun<'_> {
         bar.finish_and_clear();
         let bar = progress::bar(planned.len() as u64, "items counted");
         let mut open = Vec::new();
+        let report = RefCell::new(report);
+        let finish = |row, outcome| {
+            let mut report = report.borrow_mut();
+            report.in_doubt -= 1;
+            report.add(row, outcome);
+            bar.inc(1);
+        };
         let settle = |row, outcome| match outcome {
-            Some(outcome) => {
-                report.add(row, outcome);
-                bar.inc(1);
-            }
+            Some(outcome) => finish(row, outcome),
             None => open.push(row),
         };
+        // A row is taken from this iterator when its batch is about to be sent.
+        let planned = planned.into_iter().inspect(|_| report.borrow_mut().in_doubt += 1);
         Box::pin(batch::send_all(&self.batches, planned, settle)).await?;
         let mut outcomes = stream::iter(open)
             .map(|row| async move { (row, Box::pin(self.count_row(row)).await) })
             .buffer_unordered(self.batches.pace.calls_at_once());
         while let Some((row, outcome)) = outcomes.next().await {
-            report.add(row, outcome?);
-            bar.inc(1);
+            finish(row, outcome?);
         }
         Ok(())
     }

@@ -60,6 +60,8 @@ pub(super) struct CountReport<'a> {
     skipped: usize,
     /// Rows without a known result, because the import stopped early.
     remaining: usize,
+    /// The remaining rows whose writes may have been sent.
+    pub(super) in_doubt: usize,
     notes: Vec<String>,
     /// All rows but those that are unchanged or already counted.
     rows: Vec<ReportedRow<'a, CountOutcome>>,
@@ -129,7 +131,7 @@ impl<'a> CountReport<'a> {
         } else {
             self.print(console);
             let notes = if self.rows.is_empty() { 0 } else { earlier_notes };
-            print_ending(notes, self.dry_run, self.remaining, console);
+            print_ending(notes, self.dry_run, self.remaining, self.in_doubt, console);
         }
         if let Some(note) = note {
             print_note(&note, console);
