@@ -1,7 +1,6 @@
 """Cancellations, sales by their time and the end of a tenant, with every client."""
 
 import copy
-import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime, timedelta, timezone
@@ -342,22 +341,10 @@ def test_tenant_star_reads_the_events_of_all_tenants(shop_node, language):
     assert other == error("malformed")
 
 
-class WithoutTenants(Proxy):
-    """Answers like a node of release 0.1.1, whose events name no tenant."""
-
-    def forward(self, request):
-        status, body, headers = super().forward(request)
-        page = json.loads(body)
-        for event in page["events"]:
-            del event["tenant"]
-        return status, json.dumps(page).encode(), headers
-
-
 @each_implementation
-def test_event_needs_no_tenant(shop_node, language):
+def test_event_of_one_tenant_names_none(shop_node, language):
     shop = Shop(shop_node, 1)
-    with WithoutTenants(shop.node, ["pass"]) as proxy:
-        [result] = shop.run(language, [proxy.url], [call("events", types=["item"], take=1)])
+    result = run(shop, language, call("events", types=["item"], take=1))
     assert has(result["events"], [{"subject": "x", "tenant": None}]), result
 
 

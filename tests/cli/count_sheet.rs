@@ -98,7 +98,10 @@ fn rows_travel_together_and_alone_only_if_their_batch_fails() {
         (vec![results(json!([{"status": 412}, written]))], 1),
         (vec![problem(413, "too-large")], 2),
     ] {
-        let reading = |item| json!({"item": scripted::item(&json!({"item": item})), "availability": shelf(item)});
+        let reading = |name| {
+            let item = scripted::item(&json!({"item": name}));
+            json!({"item": item, "availability": shelf(name)})
+        };
         let page = || ok(json!({"items": [reading("a"), reading("b")]}));
         let mut steps = vec![ok(json!({})), page()];
         steps.extend(batches);

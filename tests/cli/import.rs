@@ -113,7 +113,7 @@ fn calls_so_far(url: &str) -> u64 {
     let metrics = std::io::read_to_string(node).expect("the metrics");
     assert!(metrics.contains("holdfast_http_requests_total"), "{metrics}");
     let counts = metrics.lines().filter(|line| line.starts_with("holdfast_http_requests_total"));
-    counts.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+    counts.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
 }
 
 /// A write that a leader's death has left unknown is compared again, and counts once.

@@ -152,7 +152,7 @@ async fn page_of_items_is_current_on_every_node_or_is_refused() {
     }
     sluices.shut(0);
     for node in fleet.ids() {
-        let refused = page.to(&fleet, node).await;
+        let refused = page.on(&mut fleet.caller(node)).await;
         assert_eq!(refused.status, 503, "{refused:?}");
     }
 }

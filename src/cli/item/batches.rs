@@ -45,7 +45,7 @@ pub(crate) struct ItemReading {
 }
 
 /// An item after a change, with the status of that change.
-pub(super) struct ChangedItem {
+pub(super) struct WrittenItem {
     pub(super) item: Value,
     pub(super) status: u16,
 }
@@ -171,7 +171,7 @@ impl<'a> ItemBatches<'a> {
     pub(super) async fn define(
         &self,
         entries: &[Value],
-    ) -> Result<Vec<Result<ChangedItem, Problem>>, CallError> {
+    ) -> Result<Vec<Result<WrittenItem, Problem>>, CallError> {
         self.send(ITEMS_PATH, "items", entries).await
     }
 
@@ -179,7 +179,7 @@ impl<'a> ItemBatches<'a> {
     pub(super) async fn adjust(
         &self,
         entries: &[Value],
-    ) -> Result<Vec<Result<ChangedItem, Problem>>, CallError> {
+    ) -> Result<Vec<Result<WrittenItem, Problem>>, CallError> {
         self.send(ADJUSTMENTS_PATH, "adjustments", entries).await
     }
 
@@ -189,7 +189,7 @@ impl<'a> ItemBatches<'a> {
         path: &str,
         list: &str,
         entries: &[Value],
-    ) -> Result<Vec<Result<ChangedItem, Problem>>, CallError> {
+    ) -> Result<Vec<Result<WrittenItem, Problem>>, CallError> {
         let client = self.client;
         let mut results = Vec::with_capacity(entries.len());
         let mut at_once = entries.len();
@@ -204,7 +204,7 @@ impl<'a> ItemBatches<'a> {
                     if answered.len() != batch.len() {
                         return Err(CallError::Invalid("the node has left out results".into()));
                     }
-                    results.extend(answered.into_iter().map(changed_item));
+                    results.extend(answered.into_iter().map(written_item));
                 }
                 Err(CallError::Refused(problem)) if problem.status == 413 => {
                     at_once = batch.len().div_ceil(2);
@@ -237,8 +237,8 @@ fn path_with(details: &[ItemDetail]) -> String {
     format!("{ITEMS_PATH}?limit={LIST_LIMIT_MAX}{details}")
 }
 
-fn changed_item(result: ResultOutline) -> Result<ChangedItem, Problem> {
+fn written_item(result: ResultOutline) -> Result<WrittenItem, Problem> {
     let ResultOutline { status, problem, item } = result;
     let item = item.ok_or_else(|| Problem::from_members(status, problem, None))?;
-    Ok(ChangedItem { item, status })
+    Ok(WrittenItem { item, status })
 }

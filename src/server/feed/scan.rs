@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_ledger::ShardId;
-use holdfast_ledger::events::{EntryEvents, EventFilter, EventPosition, LedgerEvent};
+use holdfast_ledger::events::{ALL_TENANTS, EntryEvents, EventFilter, EventPosition, LedgerEvent};
 use serde::{Deserialize, Serialize};
 
 use super::page::{FeedEvent, PAGE_BYTES_MAX};
@@ -18,11 +18,13 @@ const SCAN_BYTES_MAX: usize = 512 << 10;
 /// The cost of finding a block, in bytes of notes.
 const BLOCK_COST_BYTES: usize = 4 << 10;
 
-/// The cluster and shard that an event comes from.
+/// The cluster, shard and feed that an event comes from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EventSource {
     pub(crate) cluster: u32,
     pub(crate) shard: ShardId,
+    /// Whether the feed is that of all tenants.
+    pub(crate) has_all_tenants: bool,
 }
 
 /// Appends an event as one line of JSON.
@@ -156,6 +158,8 @@ impl EventScanner {
         let entry = EntryEvents::parse(index, notes, &request.filter, &self.tag_key);
         let entry = entry.ok_or_else(malformed)?;
         let shard = request.shard;
+        let has_all_tenants = request.filter.tenant == ALL_TENANTS;
+        let source = EventSource { cluster: self.cluster, shard, has_all_tenants };
         for event in entry.events(first) {
             let event = event.ok_or_else(malformed)?;
             if removals.get(event.tenant).is_some_and(|it| it.hides(self.cluster, shard, index)) {
@@ -164,7 +168,7 @@ impl EventScanner {
             let step = event.step;
             let time = event.time;
             let start = json.len();
-            (self.encode)(EventSource { cluster: self.cluster, shard }, event, json);
+            (self.encode)(source, event, json);
             let fits = json.len() + events.len() < request.bytes_max.min(PAGE_BYTES_MAX)
                 || (request.is_first && events.is_empty());
             if !fits || events.len() == request.limit {

@@ -38,9 +38,12 @@ async fn feed_and_webhook_of_all_tenants_name_the_tenant_and_need_a_token_for_al
         says(greedy.send("GET /v1/events", "k", Value::Null).await, "403 forbidden");
         says(greedy.send(WEBHOOK, "k", webhook.clone()).await, "403 forbidden");
         has(&own.grant("GET /v1/webhooks", Value::Null).await, json!({"webhooks": []}));
-        let events = events_once_sold(own).await;
-        assert!(events.iter().all(|event| event["tenant"] == tenant), "{events:?}");
-        expected.extend(events);
+        for mut event in events_once_sold(own).await {
+            // The Go client of the released document failed on this member.
+            assert_eq!(event.get("tenant"), None);
+            event["tenant"] = tenant.into();
+            expected.push(event);
+        }
     }
     let mut all = events_once_sold(platform).await;
     all.sort_by_key(|event| event["tenant"].to_string());

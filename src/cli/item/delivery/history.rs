@@ -114,7 +114,7 @@ impl<'a> DeliveryHistory<'a> {
         let pace = CallPace::of(client).await;
         let at_once = pace.calls_at_once();
         let reads = stream::iter(&items)
-            .map(|item| Box::pin(pace.in_turn(2, begin_trace(client, item, reason))));
+            .map(|item| Box::pin(pace.in_turn(3, begin_trace(client, item, reason))));
         let mut traces: Vec<DeliveryTrace> = reads.buffered(at_once).try_collect().await?;
         while let open @ 1.. = traces.iter().filter(|trace| trace.next.is_some()).count() {
             bar.set_position((items.len() - open) as u64);

@@ -14,9 +14,9 @@ use crate::item::outline::{ForcedPause, buckets_of, is_spread};
 use crate::item::sheet::columns::{self, OMITTED_COLUMN};
 use crate::item::sheet::list::SheetRow;
 
-pub(super) const LINKED: &str = "it is linked to another cluster, and a new total would replace the units \
-                      that were moved: use `holdfast item adjust --delta`, or delete the column \
-                      `total` to change only rules";
+pub(super) const LINKED: &str = "it is linked to another cluster, and a new total would replace \
+                                 the units that were moved: use `holdfast item adjust --delta`, or \
+                                 delete the column `total` to change only rules";
 const SHELF_ADVICE: &str = "use `holdfast item adjust` with --allowance or --delta, or a count \
                             (`holdfast item export --count`)";
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::ImportRun;
 use super::row::{self, LINKED, RowOutcome};
 use crate::CliError;
-use crate::item::batches::{ChangedItem, ItemBatches, ItemReading};
+use crate::item::batches::{ItemBatches, ItemReading, WrittenItem};
 use crate::item::definition_of;
 use crate::item::outline::decode_item;
 use crate::item::sheet::columns::COLUMNS;
@@ -246,8 +246,8 @@ impl<'a> RowWrite<'a> {
         entry
     }
 
-    fn continue_after(&mut self, step: WriteStep, changed: ChangedItem) -> Result<(), CallError> {
-        let ChangedItem { mut item, status } = changed;
+    fn continue_after(&mut self, step: WriteStep, changed: WrittenItem) -> Result<(), CallError> {
+        let WrittenItem { mut item, status } = changed;
         self.revision = Some(revision_of(&item)?);
         if step == WriteStep::Define && self.awaits_copies && status == 202 {
             self.failure = Some(WriteFailure::RulesUnderWay);

@@ -38,9 +38,10 @@ struct EventBody {
     /// shipped or changed; `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
     #[serde(rename = "type")]
     kind: &'static str,
-    /// The tenant. A node of release 0.1.1 omits it.
-    #[schema(required = false)]
-    tenant: String,
+    /// The tenant, only in the feed of all tenants.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    tenant: Option<String>,
     /// The item, or the id of an order.
     subject: String,
     /// The ledger time of the change.
@@ -250,7 +251,8 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
         id: format!("{}-{revision}-{step}", source.shard),
         source: source_of(source.cluster),
         kind: kind.name(),
-        tenant: tenant.to_owned(),
+        // A strict client of a released document rejects a member that it does not know.
+        tenant: source.has_all_tenants.then(|| tenant.to_owned()),
         subject,
         time: response::time(time),
         data,

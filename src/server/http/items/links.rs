@@ -130,7 +130,7 @@ pub(crate) fn put_doc() -> RouteDoc {
 }
 
 /// Reads an item's links from this node's replica. An item that cannot be linked has none.
-pub(super) async fn read_local(
+pub(super) async fn read_here(
     state: &HttpState,
     call: &HttpCall,
     name: ItemName,

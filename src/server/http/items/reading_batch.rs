@@ -171,7 +171,7 @@ impl ItemReader<'_> {
         let has_current_parts = self.has_all_shards || item.definition.settings.parts().is_empty();
         let mut availability = None;
         if self.availability && is_current && has_current_parts {
-            availability = stock::read_local(state, call, name.clone()).await.ok();
+            availability = stock::read_here(state, call, name.clone()).await.ok();
         }
         let mut adjustments = None;
         if self.adjustments {
@@ -180,7 +180,7 @@ impl ItemReader<'_> {
         }
         let mut links = None;
         if self.links {
-            links = links::read_local(state, call, name.clone()).await.ok();
+            links = links::read_here(state, call, name.clone()).await.ok();
         }
         let mut audit = None;
         if self.audit && is_current {

@@ -57,7 +57,7 @@ pub(crate) fn availability_doc() -> RouteDoc {
 }
 
 /// Reads the stock of a whole item from this node's replicas.
-pub(super) async fn read_local(
+pub(super) async fn read_here(
     state: &HttpState,
     call: &HttpCall,
     name: ItemName,

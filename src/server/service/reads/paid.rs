@@ -20,7 +20,7 @@ use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::Reply;
 
-/// The purchases that are compared between two rests: about a millisecond, like a step of the search.
+/// The purchases that are compared between two rests: about as long as a step of the search.
 const PURCHASES_IN_STEP: usize = 64;
 /// The steps of the search in a first call, besides one for each shard. They cover about 8,000
 /// records, so that a caller soon learns which rows need the whole search.
