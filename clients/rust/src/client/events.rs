@@ -95,7 +95,7 @@ pub struct Event {
     /// you do not know.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The tenant. Empty in an event from a node of release 0.1.1.
+    /// The tenant, in the feed of all tenants. Otherwise empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub tenant: String,
     /// The item, or the id of an order.
