@@ -408,7 +408,7 @@ export interface HoldfastEvent {
   specversion?: string;
   /** Such as `hold.confirmed`. Ignore the types that you do not know. */
   type: string;
-  /** A node of release 0.1.1 omits it. */
+  /** Only in the feed of all tenants. */
   tenant?: string;
   /** The item, or the id of an order. */
   subject: string;
