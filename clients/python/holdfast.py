@@ -749,7 +749,7 @@ class Event:
     # Names the cluster, within which `id` is unique.
     source: str = ""
     specversion: str = "1.0"
-    # A node of release 0.1.1 omits it.
+    # Only in the feed of all tenants.
     tenant: str | None = None
 
 

@@ -167,7 +167,7 @@ async fn deletion_needs_every_node_erases_everything_and_bars_the_name_on_each()
     shop.finds_all(2).await;
     shop.sell(1).await;
     let delivered = receiver.next().await.respond("200 OK").await;
-    has(&delivered[0], json!({"tenant": "default", "type": "hold.shipped"}));
+    has(&delivered[0], json!({"type": "hold.shipped"}));
 
     exits(&shop.fleet, "tenant delete default --yes", 0);
     wait_memory(&shop.fleet, [0, 0]).await;

@@ -129,7 +129,7 @@ async fn busy_tenant_leaves_a_gap_only_for_those_whose_events_are_gone() {
             says(Clerk::of(&fleet, tenant).send(&line, "k", Value::Null).await, status);
         }
         let of_late = events_of(Clerk::of(&fleet, "late")).await;
-        has(&of_late[0], json!({"tenant": "late", "subject": "mug"}));
+        has(&of_late[0], json!({"subject": "mug"}));
     }
     // The list by time settles the gap.
     let missed = Clerk::of(&fleet, "behind").read("/v1/orders?item=mug").await;
