@@ -140,16 +140,6 @@ def rates(bench: Bench) -> Table:
         yield [works[flags], rate, p99, f"`{flags}`"]
 
 
-def refusals(bench: Bench) -> Table:
-    """An order's refusal, against an empty handler in the same run"""
-    flags = bench.timed("sold-out --orders --compare-empty")
-    yield ["refusals", "empty handler", "ratio", "command"]
-    for command, runs in bench.in_turns(flags, f"{flags} --token").items():
-        ratio = median(run["decisions_per_s"] / run["empty_handler_per_s"] for run in runs)
-        paces = [cell(runs, key, "/s") for key in ("decisions_per_s", "empty_handler_per_s")]
-        yield [*paces, f"{ratio:.2f}", f"`{command}`"]
-
-
 def ratios(bench: Bench) -> Table:
     """Orders in comparison (turns of a quarter of a second, and twice the standard error)"""
     yield ["work", "ratio of the rates", "command"]
@@ -272,7 +262,7 @@ def memory(bench: Bench) -> Table:
             yield [added, f"{before:.0f} MB", each, f"{rounded(start['start'])} s"]
 
 
-ALL = [shop, rush, rates, refusals, ratios, postgres, buckets, failover, restart, memory]
+ALL = [shop, rush, rates, ratios, postgres, buckets, failover, restart, memory]
 GROUPS = {group.__name__: group for group in ALL}
 
 
