@@ -1,5 +1,5 @@
-//! The choices of shipments, regions and bundles, on both sides of their version. A key that has
-//! acted before the upgrade gets its first answer after it.
+//! The choices of payments, shipments, regions and bundles, on both sides of their version. A key
+//! that has acted before the upgrade gets its first answer after it.
 
 use super::*;
 use crate::tests::rule_changes::before_and_with;
@@ -227,6 +227,78 @@ fn exchange_comes_to_keep_the_parts_that_were_bought() {
         ["a", "b", "c"].map(|item| shop.free(item))
     };
     assert_eq!(before_and_with(Rule::ExchangeKeepsParts, free), [[4, 5, 4], [4, 4, 5]]);
+}
+
+#[test]
+fn exchange_comes_to_need_its_confirm() {
+    let choice = |version| {
+        let mut shop = shop_of(version);
+        let order = shop.sell("ann", "a");
+        let mut gift = shop.order("bob", "a");
+        let hold = shop.lines(&order)[0].id;
+        let returned =
+            ReturnedUnits { hold, quantity: 1, lacks_confirm: true, ..ReturnedUnits::default() };
+        gift.cart.options.returns = Some(returned.into());
+        choice_of(&shop.send(gift.whole()))
+    };
+    assert_eq!(before_and_with(Rule::ExchangeNeedsConfirm, choice), [None, Some(Choice::Confirm)]);
+}
+
+#[test]
+fn second_payment_comes_to_be_refused() {
+    let is_refused = |version| {
+        let mut shop = shop_of(version);
+        let order = shop.place("ann", "a");
+        let payment = |id: &str| {
+            let Command::Confirm(plain) = pay(&order) else { panic!("no confirm") };
+            Command::Confirm(Confirm { key: id.into(), reference: Some(id.into()), ..plain })
+        };
+        shop.grant(payment("first"));
+        matches!(shop.send(payment("second")), Answer::Refused(Refusal::PaidTwice { .. }))
+    };
+    assert_eq!(before_and_with(Rule::SecondPaymentIsRefused, is_refused), [false, true]);
+}
+
+#[test]
+fn sold_bundle_comes_to_guard_its_parts() {
+    let choice = |version| {
+        let mut shop = shop_of(version);
+        shop.define("season", Some(5), bundle_of(&[("a", 1)]));
+        shop.sell("ann", "season");
+        let definition = bundle_of(&[("b", 1)]);
+        let define = Define { name: named("season"), definition, ..Define::default() };
+        choice_of(&shop.send(Command::Define(define)))
+    };
+    let expected = [None, Some(Choice::SoldBundles)];
+    assert_eq!(before_and_with(Rule::SoldBundlesGuardTheirParts, choice), expected);
+}
+
+#[test]
+fn return_comes_to_leave_the_voucher_of_kept_goods() {
+    let choice = |version| {
+        let mut shop = shop_of(version);
+        let mut card = unlimited();
+        card.settings.ships = Some(false);
+        shop.define("card", Some(9), card);
+        let order = shop.sell("ann", "a b card");
+        let goods = shop.lines(&order)[0].id;
+        shop.grant(ship(goods, 1));
+        choice_of(&shop.send(take_back(order.id, None, RESTOCK)))
+    };
+    let expected = [None, Some(Choice::ReturnedLines)];
+    assert_eq!(before_and_with(Rule::KeptGoodsKeepTheirVouchers, choice), expected);
+}
+
+#[test]
+fn close_comes_to_keep_a_pause() {
+    let is_kept = |version| {
+        let mut shop = shop_of(version);
+        shop.define("cam", Some(5), unlimited());
+        shop.set_mode("cam", Mode::Paused);
+        shop.set_mode("cam", Mode::Closed);
+        shop.settings_of_cam().closed_in_pause
+    };
+    assert_eq!(before_and_with(Rule::CloseKeepsPause, is_kept), [false, true]);
 }
 
 /// A replica without callers builds no views for answers, and must decide alike without them.

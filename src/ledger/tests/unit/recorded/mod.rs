@@ -21,7 +21,7 @@ use crate::format::payload::Payload;
 use crate::{Answer, HomeRule, Ledger, LogIndex, Rule, SchemaVersion, Settings, ShardId, UnixMs};
 
 /// The versions that have a file. Version 5 has no rule of its own.
-const RECORDED: [u16; 7] = [4, 6, 7, 8, 9, 10, 11];
+const RECORDED: [u16; 8] = [4, 6, 7, 8, 9, 10, 11, 12];
 
 /// The entries between two restarts of a replay.
 const RESTART_INTERVAL: usize = 8;
