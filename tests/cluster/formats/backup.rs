@@ -4,8 +4,8 @@
 //! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
 //! build that had backups. `backup-v6` adds the records of `shop.rs`, `backup-v7` those of
 //! `after_sale.rs` and `orders.rs`, `backup-v8` those of `verdicts.rs`, `backup-v10` those of
-//! `regions.rs`, and `backup-v11` those of `pools.rs`. Never regenerate them: users keep such files
-//! for years.
+//! `regions.rs`, `backup-v11` those of `pools.rs`, and `backup-v12` those of `choices.rs`,
+//! `cancellations.rs` and `tenants.rs`. Never regenerate them: users keep such files for years.
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once. The name
 //! `backup-v8-reopened` creates that of a restored cluster.
 
@@ -15,8 +15,9 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::{
-    add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, pools, regions,
-    rights, sales, shop, spread, start_sample, verdicts,
+    add_version_4_records, add_version_5_records, add_version_12_records, after_sale, ask,
+    cancellations, check_version_12_refusals, choices, formats, orders, pools, regions, rights,
+    sales, shop, spread, start_sample, verdicts,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -110,6 +111,7 @@ async fn make(name: &str) {
         Box::pin(verdicts::add_records(&fleet, round)).await;
         Box::pin(regions::add_records(&fleet, round)).await;
         Box::pin(pools::add_records(&fleet, round)).await;
+        Box::pin(add_version_12_records(&fleet, round)).await;
         match round {
             0 => checkpoint(&fleet, SHARDS).await,
             1 => drop(exits(&fleet, "backup --to backup", 0)),
@@ -124,6 +126,8 @@ async fn make(name: &str) {
     later.extend(verdicts::note_reads(&fleet).await);
     later.extend(regions::note_reads(&fleet, ROUNDS).await);
     later.extend(pools::note_reads(&fleet, ROUNDS).await);
+    later.extend(choices::note_reads(&fleet, ROUNDS).await);
+    later.extend(cancellations::note_reads(&fleet, ROUNDS).await);
     reads.as_object_mut().expect("an object").extend(later);
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
@@ -207,8 +211,12 @@ async fn is_restored(name: &str) {
         }
         assert_eq!(rights(&fleet, &token).await, kept["rights"], "{name}");
     }
-    if super::version_of(name.trim_start_matches("backup-")) >= 8 {
+    let version = super::version_of(name.trim_start_matches("backup-"));
+    if version >= 8 {
         verdicts::check_retries(&fleet).await;
+    }
+    if version >= 12 {
+        check_version_12_refusals(&fleet, ROUNDS).await;
     }
     exits(&fleet, "audit", 0);
 }

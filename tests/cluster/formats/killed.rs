@@ -14,7 +14,7 @@ use crate::harness::{
     Fleet, Plan, SOON, Sluices, copy_dir, holdfast, place_path, verb_path, wait_for,
 };
 
-/// The first version with carts, and a shop of the last two.
+/// The first version with carts, and a shop of each since version 10.
 const SAMPLES: [&str; 3] = ["v5-killed", "v10-killed", "v11-killed"];
 const TRANSFERS: &str = "/v1/items/shoe/transfers";
 
@@ -47,7 +47,7 @@ async fn make(name: &str) {
     let plan = plan.set("peer.append_bytes_max", 1 << 18).set("log.ballast_bytes", 0);
     let (mut fleet, sluices) = Sluices::start(plan).await;
     let regions = json!({"default": {"quota": 10}, "us": {"quota": 10}});
-    fleet.put_item("shoe", &json!({"total": 20, "regions": regions})).await;
+    fleet.put_item("shoe", &json!({"total": 20, "regions": regions, "local_regions": false})).await;
     wait_spread(&fleet, "shoe").await;
     let cart = ask(&fleet, &place_path("shoe"), "cart", &cart()).await;
     fleet.settle().await;

@@ -9,9 +9,13 @@
 mod after_sale;
 pub(crate) mod backup;
 mod billing;
+mod cancellations;
 mod changes;
+mod choices;
+mod event_losses;
 mod history;
 mod killed;
+mod lasting;
 pub(crate) mod orders;
 mod pools;
 mod regions;
@@ -19,12 +23,14 @@ pub(crate) mod regroup;
 pub(crate) mod sales;
 pub(crate) mod shop;
 mod spread;
+mod tenants;
 pub(crate) mod verdicts;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::access::{call, id_of, run};
+use crate::backup::{checkpoint, exits};
 use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_for};
 use serde_json::{Value, json};
 
@@ -187,6 +193,8 @@ async fn start_sample(plan: Plan, shards: u16) -> Fleet {
         "peer_addr": fleet.peer(1).to_string(), "http_addr": fleet.http(1).to_string()});
     ask(&fleet, "/admin/v1/begin", "k", &json!({"members": [own]})).await;
     fleet.upgrade().await;
+    // Without this choice, no old order would be forgotten.
+    exits(&fleet, "cluster limits --history off --yes", 0);
     after_sale::add_old_sale(&fleet).await;
     clock.restart_at(&mut fleet, -verdicts::OLD_RECORD_DAYS * 86_400).await;
     Box::pin(verdicts::add_old_records(&fleet)).await;
@@ -197,10 +205,11 @@ async fn start_sample(plan: Plan, shards: u16) -> Fleet {
 /// Makes one node write every kind of record, and stops it with each kind in the log after the
 /// checkpoint.
 pub(crate) async fn make(name: &str) {
+    // A timed checkpoint would take records of the second round out of the replayed log.
     let plan = Plan::new(1, 1)
         .set("log.segment_bytes", 1 << 20)
         .set("peer.append_bytes_max", 1 << 18)
-        .set("checkpoint.interval_ms", 500);
+        .set("checkpoint.interval_ms", 600_000);
     assert_eq!(version_of(name), NEWEST, "this build writes no other version");
     let mut fleet = start_sample(plan, 1).await;
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
@@ -221,6 +230,7 @@ pub(crate) async fn make(name: &str) {
         Box::pin(regions::add_records(&fleet, round)).await;
         Box::pin(pools::add_records(&fleet, round)).await;
         Box::pin(pools::add_delivery(&fleet, round)).await;
+        Box::pin(add_version_12_records(&fleet, round)).await;
         if round == 0 {
             purge_log(&fleet).await;
         }
@@ -256,6 +266,8 @@ async fn note_reads(fleet: &Fleet) -> serde_json::Map<String, Value> {
     reads.extend(billing::note_reads(fleet).await);
     reads.extend(regions::note_reads(fleet, 2).await);
     reads.extend(pools::note_reads(fleet, 2).await);
+    reads.extend(choices::note_reads(fleet, 2).await);
+    reads.extend(cancellations::note_reads(fleet, 2).await);
     reads
 }
 
@@ -263,6 +275,7 @@ async fn purge_log(fleet: &Fleet) {
     wait_for("a purged log", SOON, async || {
         let key = format!("more-{:x}", rand::random::<u32>());
         ask(fleet, &place_path("ticket"), &key, &json!({"quantity": 1})).await;
+        checkpoint(fleet, 1).await;
         let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
         if purged > 0.0 { Ok(()) } else { Err("not yet".to_owned()) }
     })
@@ -327,6 +340,21 @@ async fn add_version_5_records(fleet: &Fleet, round: u32) -> Vec<Value> {
         tokens.push(json!({"after_prefix": token[4..], "rights": rights(fleet, token).await}));
     }
     tokens
+}
+
+async fn add_version_12_records(fleet: &Fleet, round: u32) {
+    Box::pin(choices::add_records(fleet, round)).await;
+    Box::pin(cancellations::add_records(fleet, round)).await;
+    Box::pin(tenants::add_records(fleet, round)).await;
+}
+
+/// Checks the records of version 12 that a sample's list of reads cannot show.
+pub(crate) async fn check_version_12_refusals(fleet: &Fleet, rounds: u32) {
+    for round in 0..rounds {
+        Box::pin(choices::check_refusals(fleet, round)).await;
+        Box::pin(cancellations::check_refusals(fleet, round)).await;
+        Box::pin(tenants::check_refusals(fleet, round)).await;
+    }
 }
 
 pub(crate) async fn rights(fleet: &Fleet, token: &str) -> Value {

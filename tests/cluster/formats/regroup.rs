@@ -62,6 +62,9 @@ pub(crate) async fn regroup_each_version(is_upgraded_first: bool) {
         if version_of(name) >= 8 {
             verdicts::check_retries(&fleet).await;
         }
+        if version_of(name) >= 12 {
+            super::check_version_12_refusals(&fleet, 2).await;
+        }
         Box::pin(trades_as_a_shop(&fleet, &known["sold"])).await;
     }
 }

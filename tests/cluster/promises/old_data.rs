@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::access::call;
 use crate::formats::{
-    NEWEST, SAMPLES, ask, contents, kept, make, orders, pack, rights, sales, shop, verdicts,
-    version_of,
+    NEWEST, SAMPLES, ask, check_version_12_refusals, contents, kept, make, orders, pack, rights,
+    sales, shop, verdicts, version_of,
 };
 use crate::harness::{Fleet, Plan, SOON, holdfast, place_line, place_path, wait_for};
 
@@ -65,7 +65,10 @@ async fn goes_on(name: &str, schema: u16) {
     if schema >= 8 {
         verdicts::check_retries(&fleet).await;
     }
-    let stock = fleet.read(1, "/v1/stock").await.body;
+    if schema >= 12 {
+        check_version_12_refusals(&fleet, 2).await;
+    }
+    let stock = fleet.read(1, "/v1/stock?limit=1000").await.body;
     let items = stock["items"].as_array().expect("a list");
     let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();
     assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
