@@ -334,9 +334,10 @@ released-nodes: released-build
 # the release's packages instead of today's nodes.
 # The release's tests take the changelog's step for a founding without --shop.
 FOUND_BY_ITEM = s/\[f"--shards={shards}" if shards else "--shop",/[f"--shards={shards or 4}", "--homes=" + ("item" if shards else "tenant"),/
-# The changelog has the steps for an exchange without `confirm`, and refusals no longer fill an order.
+# The changelog has the steps for an exchange without `confirm` and for an item named `..`, and refusals
+# no longer fill an order.
 RELEASED_CASES = not before_the_schema_is_raised and not full_of_refusals and not units_are_passed_on \
-	and not ((test_case or shared_case) and exchange and not confirms)
+	and not ((test_case or shared_case) and exchange and not confirms) and not look_like_directories
 # They take its step for the shipment of a changed order too.
 SHIP_WITH_COUNTS = s/through_a_kill(lambda it: it.ship(order))/through_a_kill(lambda it: it.ship(changed))/
 

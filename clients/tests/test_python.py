@@ -90,8 +90,11 @@ def test_client_follows_no_redirection_and_no_proxy_variable(connect, nodes, mon
 
 def test_names_that_look_like_directories_stay_names(connect, nodes):
     client = connect(nodes, tenant=Shop(nodes, 1).tenant, **PATIENT)
-    for name in [".", "..", "a/../x", "%2E"]:
+    for name in ["...", "a/../x", "%2E"]:
         assert client.put_item(name, {"total": 2}).item == client.get_item(name).item == name
+    for name in [".", ".."]:
+        with pytest.raises(HoldfastError, match="cannot put into a path"):
+            client.put_item(name, {"total": 2})
 
 
 def test_section_that_was_read_can_be_changed_at_its_revision(connect, nodes):

@@ -58,6 +58,16 @@ fn sample_is_created_once_and_a_dry_run_creates_nothing() {
     assert_eq!(item["buyer_required"], true);
 }
 
+#[test]
+fn dry_run_and_import_both_refuse_a_new_item_named_with_dots() {
+    let url = shop();
+    for flags in [&["--dry-run"][..], &[]] {
+        let report = import(&url, flags, "item,total\n..,3\n", 1);
+        assert_eq!(report["refused"], 1, "{report}");
+        assert!(report.to_string().contains("must not be `.` or `..`"), "{report}");
+    }
+}
+
 /// A node that needed over 2 s for the concurrent rows imported none, whatever the timeout.
 #[test]
 fn longer_timeout_gives_a_slow_node_longer_attempts() {

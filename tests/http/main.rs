@@ -6,6 +6,7 @@ mod backend;
 mod bad_input;
 mod bodies;
 mod contract;
+mod dot_names;
 mod item_batches;
 mod item_rules;
 mod large_batches;

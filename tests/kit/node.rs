@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use holdfast_ledger::{
-    Answer, Command, CommitPoint, HoldId, LeaderId, Ledger, LinesEnded, LogIndex, NodeId,
-    SchemaVersion, Settings, ShardId, UnixMs,
+    Answer, Command, CommitPoint, Define, HoldId, ItemName, LeaderId, Ledger, LinesEnded, LogIndex,
+    NodeId, SchemaVersion, Settings, ShardId, UnixMs,
 };
 use holdfast_server::raft::{PackedCommand, packed};
 use holdfast_server::routing::MemberSpec;
@@ -107,6 +107,13 @@ impl LedgerBackend {
         let mut state = self.state();
         state.now = UnixMs(state.now.0 + ms);
         state.apply(&packed(Command::Advance));
+    }
+
+    /// Creates an item without the checks of the API, as an older release may have.
+    pub fn store_item(&self, tenant: &str, item: &str, total: u64) {
+        let name = ItemName { tenant: tenant.to_owned(), item: item.to_owned() };
+        let define = Define { name, total: Some(total), ..Define::default() };
+        self.state().apply(&packed(Command::Define(define)));
     }
 
     /// Makes an operator's choice to forget old sales.

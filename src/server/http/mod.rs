@@ -59,7 +59,7 @@ pub use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
 pub use openapi::{document, document_json};
 pub use problem::pages::page;
 pub(crate) use problem::refusals::describe_refusal;
-pub use request::names::NameRule;
+pub use request::names::{DOT_SEGMENT_RULE, NameRule, is_dot_segment};
 pub use response::without_nulls;
 pub use route::{OrderPath, Route};
 pub use seats::draft::HallDraft;

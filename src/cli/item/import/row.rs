@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, ItemInfo, StockRow};
+use holdfast_server::http::{DOT_SEGMENT_RULE, is_dot_segment};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -123,6 +124,9 @@ pub(super) async fn plan(
     let refuse = |reason| Ok((RowOutcome::Refused { reason }, Value::Null));
     if found.is_none() && row.total().is_none() {
         return refuse("there is no such item, and a new one needs the column `total`".into());
+    }
+    if found.is_none() && is_dot_segment(&row.item) {
+        return refuse(format!("a new item's name {DOT_SEGMENT_RULE}"));
     }
     if found.is_none() && !row.omitted.is_empty() {
         return refuse(format!(

@@ -13,6 +13,7 @@ use super::{access_change_doc, access_read_doc};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
+use crate::http::request::names::{DOT_SEGMENT_RULE, is_dot_segment};
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
 use crate::service::ReadPace;
@@ -68,6 +69,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.id_in_path(3, "tenant")?;
     refuse_deleted(state, &name)?;
+    refuse_new_dot_segment(state, &name)?;
     let mut fields = call.fields()?;
     let mut rate = |name| fields.integer(name, 1, RATE_MAX).and_then(NonZero::new);
     let limits = TenantLimits {
@@ -85,4 +87,17 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn put_doc() -> RouteDoc {
     access_change_doc("Replaces a tenant's limits; `{}` removes them")
         .body::<LimitsBody>(Required::True)
+}
+
+/// Refuses the first item, webhook, token or limit of a tenant whose name cannot be in a path.
+pub(crate) fn refuse_new_dot_segment(state: &HttpState, tenant: &str) -> Result<(), HttpError> {
+    if !is_dot_segment(tenant) {
+        return Ok(());
+    }
+    let names = state.gateway.tenant_names().ok_or_else(|| state.not_serving())?;
+    if names.contains(tenant) {
+        Ok(())
+    } else {
+        Err(HttpError::invalid("tenant", DOT_SEGMENT_RULE))
+    }
 }

@@ -8,6 +8,7 @@ use utoipa::openapi::Required;
 use super::audit::AuditDetail;
 use super::bodies::{CallerBody, CreatedToken, TokenBody, TokenList, TokenRequest};
 use super::removal::refuse_deleted;
+use super::tenants::refuse_new_dot_segment;
 use super::{access_change_doc, access_read_doc};
 use crate::access::secret;
 use crate::http::openapi::route_doc::RouteDoc;
@@ -35,6 +36,7 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     }
     if let Some(tenant) = &request.tenant {
         refuse_deleted(state, tenant)?;
+        refuse_new_dot_segment(state, tenant)?;
     }
     let add = |all: Scopes, name: &String| Some(all.with(Scopes::named(name)?));
     let scopes = request.scopes.iter().try_fold(Scopes::READ, add).ok_or_else(|| {

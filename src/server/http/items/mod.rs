@@ -35,11 +35,13 @@ use holdfast_ledger::{
 use utoipa::openapi::Required;
 
 use self::bodies::{ItemBody, ItemPage, ItemRequest};
+use super::access::tenants::refuse_new_dot_segment;
 use super::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use super::orders::reopening;
 use super::problem::choices::CHOICE_REQUIRED;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
+use super::request::names::{DOT_SEGMENT_RULE, is_dot_segment};
 use super::request::{HttpCall, Parameters, percent_encode};
 use super::response::{self, HandlerResult};
 use super::seats::problems::UNITS_ARE_NAMED;
@@ -126,6 +128,12 @@ async fn define(
     define: Define,
 ) -> Result<DefinedItem, HttpError> {
     let Define { name, definition, .. } = &define;
+    refuse_new_dot_segment(state, &name.tenant)?;
+    if is_dot_segment(&name.item)
+        && Box::pin(spread::read(state, call, name)).await?.is_none_or(|item| item.deleting)
+    {
+        return Err(HttpError::invalid("item", DOT_SEGMENT_RULE));
+    }
     if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, name)).await?;
     }

@@ -348,8 +348,7 @@ fn percent_decode(raw: &str) -> Option<Cow<'_, [u8]>> {
 
 /// Writes an id as one segment of a path.
 pub(crate) fn percent_encode(id: &str) -> String {
-    if matches!(id, "." | "..") {
-        // Clients would resolve these as relative paths.
+    if names::is_dot_segment(id) {
         return id.replace('.', "%2E");
     }
     utf8_percent_encode(id, &ESCAPED_IN_SEGMENT).to_string()

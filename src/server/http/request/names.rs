@@ -13,6 +13,10 @@ use unicode_normalization::UnicodeNormalization;
 /// Longer input cannot fit [`api::ID_BYTES_MAX`] after normalisation, and is refused before it.
 const SENT_BYTES_MAX: usize = 4 * api::ID_BYTES_MAX;
 
+/// The rule for a new name that is part of paths. Stored names that break it stay usable.
+pub const DOT_SEGMENT_RULE: &str =
+    "must not be `.` or `..`, which browsers and most HTTP clients cannot put into a path";
+
 /// A kind of name. Each has 1 to 128 bytes and no space at either end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameRule {
@@ -65,4 +69,10 @@ impl NameRule {
             Ok(name)
         }
     }
+}
+
+/// Returns whether URLs take a name for a directory. Browsers and most HTTP clients resolve such a
+/// segment of a path, however it is encoded.
+pub fn is_dot_segment(name: &str) -> bool {
+    matches!(name, "." | "..")
 }

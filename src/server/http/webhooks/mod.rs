@@ -13,10 +13,12 @@ use utoipa::openapi::Required;
 
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
 use super::access::audit::AuditDetail;
+use super::access::tenants::refuse_new_dot_segment;
 use super::events::{CURSOR_EXPIRED, refuse_hidden_positions, tenant_of};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
 use super::request::HttpCall;
+use super::request::names::{DOT_SEGMENT_RULE, is_dot_segment};
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
 use crate::feed::{FeedQuery, FeedStart};
@@ -31,6 +33,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     refuse_hidden_positions(call)?;
     let tenant = tenant_of(state, call).await?;
     let name = call.id_in_path(2, "name")?;
+    refuse_new_dot_segment(state, &tenant)?;
+    if is_dot_segment(&name) && find(state, call, &name).await?.is_none() {
+        return Err(HttpError::invalid("name", DOT_SEGMENT_RULE));
+    }
     let WebhookRequest { url, item, types, after, secret_version } = read_request(call)?;
     let node = state.webhooks.get().cloned().unwrap_or_default();
     let uri = node.origins.check(&url).map_err(|rule| HttpError::invalid("url", rule))?;
@@ -134,9 +140,16 @@ pub(crate) fn remove_doc() -> RouteDoc {
 }
 
 async fn named(state: &HttpState, call: &HttpCall) -> Result<WebhookRecord, HttpError> {
-    let name = call.id_in_path(2, "name")?;
-    let hook = of_tenant(state, call).await?.into_iter().find(|hook| hook.spec.name == name);
+    let hook = find(state, call, &call.id_in_path(2, "name")?).await?;
     hook.ok_or_else(|| HttpError::new(ProblemKind::NotFound, "There is no webhook with this name."))
+}
+
+async fn find(
+    state: &HttpState,
+    call: &HttpCall,
+    name: &str,
+) -> Result<Option<WebhookRecord>, HttpError> {
+    Ok(of_tenant(state, call).await?.into_iter().find(|hook| hook.spec.name == name))
 }
 
 /// Reads the caller's webhooks from the local replica, once it has caught up with the leader.
