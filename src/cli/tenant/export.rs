@@ -21,7 +21,6 @@ use crate::item::batches::{ItemBatches, ItemDetail, ItemReading};
 use crate::item::outline::{ListedName, decode_stock};
 use crate::output::format::counted;
 use crate::output::{list_in, progress, table};
-use crate::pace::CallPace;
 use crate::request::{for_each_page, item_path, next_cursor};
 use crate::response::decode;
 use crate::{CliError, GlobalArgs};
@@ -55,9 +54,9 @@ struct ExportFile {
     lines: u64,
 }
 
-struct TenantExport {
-    client: Client,
-    pace: CallPace,
+struct TenantExport<'a> {
+    /// All calls share its pace.
+    batches: ItemBatches<'a>,
     files: RefCell<BTreeMap<&'static str, ExportFile>>,
 }
 
@@ -68,8 +67,8 @@ impl TenantExportArgs {
         let began_at = Timestamp(WallClock::system().now().0);
         let order_book = client.get("/v1/order-book").await?.body;
         self.check_exists(&client).await?;
-        let pace = CallPace::of(&client).await;
-        let export = TenantExport { client, pace, files: RefCell::new(create_files(&self.to)?) };
+        let batches = ItemBatches::of(&client).await;
+        let export = TenantExport { batches, files: RefCell::new(create_files(&self.to)?) };
         export.write_items().await?;
         export.write_orders().await?;
         export.copy_list("webhooks", "/v1/webhooks?", None).await.or_else(unless_hidden)?;
@@ -143,13 +142,13 @@ fn create_files(dir: &Path) -> Result<BTreeMap<&'static str, ExportFile>, CliErr
     FILES.into_iter().map(create).collect()
 }
 
-impl TenantExport {
+impl TenantExport<'_> {
     /// Three lists say which items have more than their rules, so an idle item costs no call.
     async fn write_items(&self) -> Result<(), CliError> {
         let spinner = progress::spinner("exporting the items");
         let details = [ItemDetail::Adjustments, ItemDetail::Links];
         let write_rules = async |reading| self.write_rules(reading).await;
-        ItemBatches::of(&self.client).await.for_each(&details, write_rules).await?;
+        self.batches.for_each(&details, write_rules).await?;
         drop(spinner);
         self.for_each("stock", "/v1/stock?", async |row| self.write_stock(row).await).await?;
         let ever_sold = "/v1/sales-report?day=1970-01-01&last_day=9000-01-01&zone=UTC&";
@@ -168,7 +167,7 @@ impl TenantExport {
         visit: impl AsyncFn(&Value) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         let spinner = progress::spinner(format!("exporting the {what}"));
-        let at_once = self.pace.calls_at_once();
+        let at_once = self.batches.pace.calls_at_once();
         let mut done = 0;
         self.for_each_page(&format!("{list}limit={LIST_LIMIT_MAX}"), async |page| {
             let entries = stream::iter(list_in(page)).map(Ok);
@@ -188,10 +187,14 @@ impl TenantExport {
     ) -> Result<(), CliError> {
         let visit_and_wait = async |page: &Value| {
             visit(page).await?;
-            self.pace.wait_for(usize::from(next_cursor(page).is_some())).await;
+            self.batches.pace.wait_for(usize::from(next_cursor(page).is_some())).await;
             Ok(())
         };
-        self.pace.in_turn(1, for_each_page(&self.client, path, visit_and_wait)).await.map(drop)
+        self.batches
+            .pace
+            .in_turn(1, for_each_page(self.batches.client, path, visit_and_wait))
+            .await
+            .map(drop)
     }
 
     async fn write_rules(&self, reading: ItemReading) -> Result<(), CliError> {
@@ -254,8 +257,8 @@ impl TenantExport {
     }
 
     async fn read(&self, item: &str, part: &str) -> Result<Value, CallError> {
-        self.pace.wait_for(1).await;
-        Ok(self.client.get(&item_path(item, &format!("/{part}"))).await?.body)
+        self.batches.pace.wait_for(1).await;
+        Ok(self.batches.client.get(&item_path(item, &format!("/{part}"))).await?.body)
     }
 
     fn write(&self, file: &str, object: &Value) -> Result<(), CliError> {

@@ -195,7 +195,7 @@ pub fn hold_by_id(ledgers: Shards<'_>, id: HoldId, tenant: &str) -> Option<(Shar
 
 /// Returns the id of a line's cart, or of the hold itself if it is no line.
 pub fn cart_id(hold: &HoldView) -> HoldId {
-    hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart)
+    hold.cart_of_line().unwrap_or(hold.id)
 }
 
 /// Returns whether a hold was sold, even if all its units have come back since.

@@ -23,7 +23,6 @@ use crate::http::problem::{HttpError, map_found};
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
-use crate::runtime;
 use crate::service::ReadPace;
 use crate::shard::{Consistency, Statement};
 
@@ -139,10 +138,7 @@ impl ItemReader<'_> {
         names: Vec<String>,
         next_cursor: Option<String>,
     ) -> Result<ReadingPage, HttpError> {
-        let deadline = self.call.deadline()?;
-        let began = runtime::now();
-        let page_ends = began + (deadline.max(began) - began) / 4;
-        let mut pace = ReadPace::before(deadline);
+        let mut pace = ReadPace::before(self.call.deadline()?);
         let mut page = ReadingPage { items: Vec::with_capacity(names.len()), next_cursor };
         let count = names.len();
         for (number, item) in (1..).zip(names) {
@@ -152,7 +148,7 @@ impl ItemReader<'_> {
             if let (Found::Item(item), _) = map_found(reply)? {
                 page.items.push(self.reading_of(*item).await);
             }
-            if number < count && runtime::now() >= page_ends {
+            if number < count && pace.has_used_its_share() {
                 page.next_cursor = Some(name.item);
                 break;
             }

@@ -17,7 +17,6 @@ use crate::http::problem::HttpError;
 use crate::http::request::{HttpCall, Parameters};
 use crate::http::response::{self, HandlerResult, time};
 use crate::http::state::HttpState;
-use crate::runtime;
 use crate::service::{ReadPace, SaleRange, SaleTotals};
 use crate::shard::Consistency;
 
@@ -134,8 +133,6 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let _place = wait_to_scan(call).await?;
 
     let deadline = call.deadline()?;
-    let began = runtime::now();
-    let page_ends = began + (deadline.max(began) - began) / 4;
     let mut pace = ReadPace::before(deadline);
     let mut rows = Vec::new();
     let mut items = Vec::new();
@@ -159,7 +156,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
             }
             cursor.after = items.pop().map(|item| item.name.item);
         }
-        if rows.len() >= limit || runtime::now() >= page_ends {
+        if rows.len() >= limit || pace.has_used_its_share() {
             break Some(cursor.text());
         }
         pace.end_step().await;

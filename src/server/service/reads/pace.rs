@@ -53,6 +53,11 @@ impl ReadPace {
         self.step_began = runtime::now();
     }
 
+    /// Returns whether the read has used its share of the call's time, so that a page should end.
+    pub(crate) fn has_used_its_share(&self) -> bool {
+        runtime::now() >= self.rests_until
+    }
+
     /// Returns the time of all steps, without the turns that they have left to other tasks.
     pub(crate) fn worked(&self) -> Duration {
         self.worked + (runtime::now() - self.step_began)
