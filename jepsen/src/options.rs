@@ -15,7 +15,7 @@ the history. It uses only HTTP and shares no code with Holdfast.";
 const AFTER: &str = "\
 Examples:
   holdfast-jepsen run --profile thin                  does it work here? half a minute
-  holdfast-jepsen run --profile fast --seed 7         five minutes, the faults that seed 7 draws
+  holdfast-jepsen run --profile fast --seed 7         four minutes, the faults that seed 7 draws
   holdfast-jepsen run --homes item                    on a cluster with homes by item
   holdfast-jepsen run --faults kill-leader,pause      only these
   holdfast-jepsen run --binary OLD --binary NEW       with rolling upgrades and downgrades

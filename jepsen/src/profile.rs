@@ -100,7 +100,7 @@ fn groups(times: u64) -> Vec<(Workload, u64)> {
 pub(crate) fn all() -> Vec<Profile> {
     let usual = Profile {
         name: "fast",
-        description: "3 nodes, the short faults and a long one, about 5 minutes: for every change",
+        description: "3 nodes, the short faults and a long one, about 4 minutes: for every change",
         nodes: 3,
         shards: 3,
         faults_for: Duration::from_secs(200),

@@ -37,8 +37,8 @@ pub(crate) struct AdjustArgs {
     /// move units in a cluster with homes by item, which lacks `item move`.
     #[arg(long, requires = "delta", conflicts_with_all = ["set_total", "shelf"])]
     only_free: bool,
-    /// The region whose quota changes too. Required to remove units from an item with several
-    /// regions.
+    /// The region whose quota changes too. Required to remove units from an item with regions on
+    /// several shards.
     #[arg(long, value_name = "NAME", conflicts_with = "set_total")]
     region: Option<String>,
     /// With a positive --delta and --region: raise the region's floor over the new units, so that

@@ -88,7 +88,7 @@ pub(super) enum ItemVerb {
     /// and a different one is reported (exit code 1) and changed only with --update. The total
     /// includes held and sold units. A file without `total` changes only rules.
     ///
-    /// Use --dry-run first and read its notes: they name rows that may put the wrong units on sale.
+    /// A sign of wrong stock stops the command before any write. Use --dry-run to see the changes.
     ///
     /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
     /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms, holdfast_ships,

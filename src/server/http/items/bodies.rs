@@ -19,7 +19,8 @@ use super::settings::WaitingList;
 use crate::http::response::time;
 
 /// Creates or configures an item (`PUT /v1/items/{item}`). The body replaces the whole definition:
-/// omitted fields get their defaults.
+/// omitted fields get their defaults. But an existing rule, such as a limit or a sale window, ends
+/// only by `null` or with `If-Match`.
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = PutItem)]
