@@ -25,7 +25,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: backup
-          image: example.com/holdfast:0.1.1
+          image: example.com/holdfast:0.2.0
           args: [backup, --to, $(BACKUP_URL), --encrypt-to, $(PUBLIC_KEY), --follow]
           envFrom:
             - secretRef: {name: holdfast-bucket}
@@ -88,7 +88,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: example.com/holdfast:0.1.1
+              image: example.com/holdfast:0.2.0
               args: [backup, --to, $(BACKUP_URL), --encrypt-to, $(PUBLIC_KEY), --keep, 7d]
               envFrom:
                 - secretRef: {name: holdfast-bucket}

@@ -33,7 +33,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: restore
-          image: example.com/holdfast:0.1.1
+          image: example.com/holdfast:0.2.0
           args:
             - restore
             - $(BACKUP_URL)

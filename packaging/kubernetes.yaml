@@ -94,7 +94,7 @@ spec:
       containers:
         - name: holdfast
           # Replace this, here and in the CronJob, with the image that you built and pushed.
-          image: example.com/holdfast:0.1.1
+          image: example.com/holdfast:0.2.0
           args: [serve, --config, /etc/holdfast/node.toml]
           env:
             - name: POD
@@ -206,7 +206,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           initContainers:
             - name: backup
-              image: example.com/holdfast:0.1.1
+              image: example.com/holdfast:0.2.0
               args: [backup, --to, /var/backups/holdfast, --keep, 7d]
               env:
                 - name: NAMESPACE
@@ -231,7 +231,7 @@ spec:
                 - {name: backup-token, mountPath: /run/holdfast/backup, readOnly: true}
           containers:
             - name: verify
-              image: example.com/holdfast:0.1.1
+              image: example.com/holdfast:0.2.0
               args: [backup, verify, /var/backups/holdfast]
               # `verify` loads the whole state: give it the memory of a node.
               resources:

@@ -7,8 +7,6 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-# Requirements such as `^0.1.0` accept no other series.
-SERIES = "0.1."
 NUMBER = r"\d+\.\d+\.\d+"
 
 NPM_PACKAGE = r'"name": "holdfast-(?:client|vendure)",\s+"version": "VERSION"'
@@ -41,11 +39,8 @@ def read_version() -> str:
     section = manifest.partition("[workspace.package]\n")[2].partition("\n[")[0]
     found = re.search(rf'^version = "({NUMBER})"$', section, re.MULTILINE)
     if not found:
-        sys.exit("Cargo.toml: workspace.package.version must be three numbers, such as 0.1.1")
-    version = found[1]
-    if not version.startswith(SERIES):
-        sys.exit(f"Cargo.toml: existing requirements would reject {version}; use {SERIES}N")
-    return version
+        sys.exit("Cargo.toml: workspace.package.version must be three numbers, such as 1.2.3")
+    return found[1]
 
 
 def with_version(name: str, text: str, version: str) -> str:

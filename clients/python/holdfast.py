@@ -110,7 +110,7 @@ __all__ = [
     "WaitingList",
 ]
 
-__version__ = "0.1.1"
+__version__ = "0.2.0"
 
 Json = dict[str, Any]
 UnitState = Literal["free", "held", "sold", "blocked"]

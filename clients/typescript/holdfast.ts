@@ -12,7 +12,7 @@
  */
 
 /** The release of Holdfast that this file is from. */
-export const VERSION: string = "0.1.1";
+export const VERSION: string = "0.2.0";
 
 export type Json = Record<string, unknown>;
 

@@ -67,7 +67,7 @@ impl Ledger {
     /// Chooses up to `units` from the sources, and moves those of other buckets into `to`.
     fn gather(&mut self, to: BucketRef, units: u64, sources: &[Source]) {
         let buckets = self.buckets.of_item(to.item_ref());
-        let mut chosen: PerBucket<u64> = smallvec::from_elem(0, buckets.len());
+        let mut chosen: PerBucket<u64> = PerBucket::from_elem(0, buckets.len());
         for source in sources {
             let left = units.saturating_sub(sum(chosen.iter().copied()));
             if left == 0 {
