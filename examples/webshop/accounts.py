@@ -1,16 +1,15 @@
-"""Compares an order's balance with its worth. Parcels and refunds both follow from the two.
+"""Compares an order's balance with its worth. Surcharges, parcels and refunds follow from the two.
 
 The balance is the money that the provider has for the order now. The shop keeps no copy of it, so
 a chargeback counts even without its callback. The worth is the price of the `billable` units.
 """
 
-from collections import Counter
 from dataclasses import dataclass
 
 from holdfast import Hold
 
-from . import lines, prices, purchases
-from .shop import Postponed, Shop
+from . import prices, purchases
+from .shop import NeedsStaff, Postponed, Shop
 
 DEBT_ADVICE = (
     "The shop cannot collect a debt. Until the provider has the money again, the order keeps its "
@@ -22,22 +21,28 @@ DEBT_ADVICE = (
 @dataclass(frozen=True)
 class Account:
     order: Hold
-    worth_cents: int
+    # The price of one unit of each line, by the line's id.
+    unit_cents: dict[str, int]
     received_cents: int
     paid_out_cents: int
+
+    def worth_cents(self, after_adding_cents: int = 0) -> int:
+        """Returns the price of the billable units. A discount never takes it below 0."""
+        lines = (line for line in self.order.lines or [] if line.billable)
+        cents = sum(self.unit_cents[line.id] * (line.billable or 0) for line in lines)
+        return max(cents + after_adding_cents, 0)
 
     @property
     def surplus_cents(self) -> int:
         """The balance minus the worth. It is negative if the buyer owes money."""
-        return self.received_cents - self.paid_out_cents - self.worth_cents
-
-
-class NeedsStaff(Exception):
-    """The shop cannot tell the worth of an order."""
+        return self.received_cents - self.paid_out_cents - self.worth_cents()
 
 
 def read(shop: Shop, key: str) -> Account:
-    """Reads a sold purchase's account, and notes any debt. Raises `Postponed` during a change."""
+    """Reads a sold purchase's account, and notes any debt.
+
+    Raises `Postponed` during a change, and `NeedsStaff` if the order's worth is unknown.
+    """
     done = purchases.change_keys(shop, key, "done")
     order = purchases.read_order(shop, key)
     if purchases.change_keys(shop, key, "paid") or purchases.change_keys(shop, key, "done") != done:
@@ -46,62 +51,31 @@ def read(shop: Shop, key: str) -> Account:
         raise Postponed("the return has not yet reached every line")
     if order.changes < len(done):
         raise Postponed("a restore has lost a change of the order, which must be repeated first")
+    unit_cents = prices.of_lines(shop, key, order)
+    if reason := _why_unpriced(order, unit_cents):
+        shop.tell_staff(key, f"Ship, change and refund this order by hand: {reason}.")
+        raise NeedsStaff(f"only the staff can settle this order: {reason}")
     received = sum(shop.provider.received_cents(payment) for payment in [key, *done])
-    account = Account(
-        order=order,
-        worth_cents=_worth_cents(shop, key, order),
-        received_cents=received + _credit_cents(shop, key),
-        paid_out_cents=shop.provider.paid_out_cents(key),
-    )
-    _note_debt(shop, key, -account.surplus_cents)
+    account = Account(order, unit_cents, received, shop.provider.paid_out_cents(key))
+    with shop.db.transaction():
+        shop.db.run("DELETE FROM notes WHERE subject = ? AND kind = 'unpaid'", key)
+        if (debt := -account.surplus_cents) > 0:
+            shop.tell_staff(key, f"The buyer owes {debt} cents. {DEBT_ADVICE}", kind="unpaid")
     return account
 
 
-def _note_debt(shop: Shop, key: str, cents: int) -> None:
-    """Keeps one note for as long as an order has a debt."""
-    with shop.db.transaction():
-        shop.db.run("DELETE FROM notes WHERE subject = ? AND kind = 'unpaid'", key)
-        if cents > 0:
-            shop.tell_staff(key, f"The buyer owes {cents} cents. {DEBT_ADVICE}", kind="unpaid")
-
-
-def _credit_cents(shop: Shop, key: str) -> int:
-    """Returns the money that a giver has paid for this order, less all that the giver owes."""
-    purchase = purchases.load(shop, key)
-    if purchase.giver is None:
-        return 0
-    debt = max(-read(shop, purchase.giver).surplus_cents, 0)
-    return max(purchase.credit_cents - debt, 0)
-
-
-def _worth_cents(shop: Shop, key: str, order: Hold) -> int:
-    """Returns the price of the units that the buyer has not given back.
-
-    The deletion of an item erases its lines (`missing_lines`), so `lines.recall` adds the shop's
-    copies of them. Their unshipped units are `undeliverable`, and cost nothing.
-    """
-    known = lines.recall(shop, order)
+def _why_unpriced(order: Hold, unit_cents: dict[str, int]) -> str | None:
+    """Returns why the shop cannot tell an order's worth. Each cause is an act of the staff."""
     if not order.order:
-        raise NeedsStaff("it is a single hold")
-    if len(known) != order.line_count or any(line.billable is None for line in known):
-        raise NeedsStaff("one of its lines is unknown")
-    if order.missing_lines:
-        shop.tell_staff(key, "An item was deleted. Check its refund, and whether units came back.")
-    undeliverable: Counter[str] = Counter()
-    # An erased line still counts the units that will never ship, until the whole order comes back.
-    if not order.came_back:
-        for lost in order.undeliverable:
-            undeliverable[lost.item] += lost.quantity
-    order_prices = prices.of_order(shop, key)
-    cents = 0
-    # The shop ships older lines first, so the newest lines of an item have its unshipped units.
-    for line in sorted(known, key=lambda line: line.change or 0, reverse=True):
-        units = line.billable or 0
-        if line.is_erased:
-            unshipped = min(units, undeliverable[line.item])
-            undeliverable[line.item] -= unshipped
-            units -= unshipped
-        if units:
-            cents += order_prices.cents(line.item, line.change) * units
-    # A discount is never paid out.
-    return max(cents, 0)
+        return "it is a single hold"
+    if order.missing_lines or order.lines is None:
+        return "one of its items was deleted"
+    for line in order.lines:
+        # A bundle has one price, and the shop never divides it among the parts.
+        if line.included and line.billable:
+            return f"the buyer keeps `{line.item}` without its bundle"
+        if line.included and line.returned_in_bulk:
+            return f"`{line.item}` was returned without its bundle"
+        if line.billable is None or (line.billable and line.id not in unit_cents):
+            return f"`{line.item}` was added or exchanged without the shop"
+    return None

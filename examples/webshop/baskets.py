@@ -4,11 +4,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from holdfast import Purchase
+from holdfast import Client, Purchase
 
 # A far larger quantity could make a surcharge overflow the database's integers.
 QUANTITY_MAX = 1_000_000
-# Holdfast's limits for a buyer or a reference, and for the time to pay.
+# Holdfast's limits for a buyer or a reference, and for a time.
 TEXT_BYTES_MAX = 128
 TIME_MS_MAX = 60 * 86_400_000
 CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
@@ -41,12 +41,10 @@ def units_of(line: BasketLine) -> int:
     return int(line.get("quantity", 1))
 
 
-def check_purchase(terms: Purchase, pay_within_ms: int) -> None:
+def check_purchase(terms: Purchase) -> None:
     """Raises `ValueError` for terms that the shop cannot price, or the client would never send."""
     if "buyer" not in terms:
         raise ValueError("a purchase needs a `buyer`")
-    if not _is_valid("pay_within_ms", pay_within_ms):
-        raise ValueError(f"`pay_within_ms` cannot be {pay_within_ms!r}")
     _check_either(terms, "item", "lines")
     if "item" in terms:
         _check_members(terms, WAITING_MEMBERS if "wait_ms" in terms else HOLD_MEMBERS)
@@ -59,6 +57,18 @@ def check_lines(lines: Sequence[BasketLine]) -> None:
     for line in lines:
         _check_either(line, "item", "from")
         _check_members(line, FROM_MEMBERS if "from" in line else LINE_MEMBERS)
+
+
+def check_items(client: Client, lines: Sequence[BasketLine]) -> None:
+    """Raises `ValueError` for an unknown item or region, for which Holdfast may give no verdict."""
+    for line in lines:
+        for name in items_of(line):
+            item = client.get_item(name)
+            if item is None:
+                raise ValueError(f"Holdfast has no item {name!r}")
+            needs_region = "region" in line or len(item.regions) > 1
+            if needs_region and line.get("region", "default") not in item.regions:
+                raise ValueError(f"{name!r} needs a `region` from {sorted(item.regions)}")
 
 
 def check_returns(returns: Sequence[BasketLine]) -> None:
@@ -86,7 +96,7 @@ def _is_valid(name: str, value: object) -> bool:
         return name in ("reference", "ttl_ms", "replaces")
     if name == "quantity":
         return type(value) is int and 1 <= value <= QUANTITY_MAX
-    if name in ("ttl_ms", "wait_ms", "pay_within_ms"):
+    if name in ("ttl_ms", "wait_ms"):
         return type(value) is int and 0 <= value <= TIME_MS_MAX
     if name in ("adjacent", "after_shipment", "restock"):
         return isinstance(value, bool)

@@ -2,15 +2,13 @@
 
 | state | meaning | next |
 |---|---|---|
-| unpaid | The surcharge or another change is awaited. | paid, or ended if declined or overdue |
+| unpaid | The surcharge or another change is awaited. | paid, or ended if refused or not paid |
 | paid | Holdfast may have made the change. | done, or ended if Holdfast refuses it |
 | done | The surcharge counts towards the order's balance. | |
 | ended | The change never acts, and its money goes back. | |
 
-Added units cost today's price. A line names its change only by a number, so an order has one
-change in the state `paid` at a time: the newest lines then belong to that change.
-
-An order with a debt takes no surcharge: the debt would use it up, and the new lines would not ship.
+A line names its change only by a number, so an order has one change in the state `paid` at a
+time: the newest lines then belong to that change.
 """
 
 import json
@@ -21,8 +19,8 @@ from typing import Literal
 
 from holdfast import Done, Hold, Json, Pending, Refused, Unknown
 
-from . import accounts, baskets, lines, prices, purchases
-from .shop import Postponed, Shop
+from . import baskets, prices, purchases, surcharges
+from .shop import NeedsStaff, Postponed, Shop
 
 PAY_WITHIN_SECONDS = 30 * 60
 
@@ -32,41 +30,45 @@ Result = Done | Refused | Unknown | Pending
 
 @dataclass(frozen=True)
 class Change:
+    """A row of `changes`."""
+
     key: str
     purchase: str
     returns: list[Json]
     lines: list[Json]
-    surcharge_cents: int
+    prices: dict[str, int]
     pay_by: float
     state: State
+    refusal: str
+    surcharge_cents: int | None
+    number: int | None
 
 
 def begin(
     shop: Shop, key: str, purchase: str, returns: Sequence[Json] = (), added: Sequence[Json] = ()
 ) -> Result:
-    """Stores a change with its surcharge, and begins it. The lists are those of `Client.change`."""
+    """Stores a change with today's prices, and begins it. The lists are as in `Client.change`."""
     baskets.check_returns(returns)
     baskets.check_lines(added)
-    order = purchases.read_order(shop, purchase)
+    purchases.order_id(shop, purchase)  # Raises unless there is an order to change.
+    if not exists(shop, key):
+        baskets.check_items(shop.client, added)
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "returns": returns, "added": added}):
-            insert(shop, key, purchase, order, returns, added)
+            insert(shop, key, purchase, returns, added)
     return make(shop, key)
 
 
 def insert(
-    shop: Shop, key: str, purchase: str, order: Hold, returns: Sequence[Json], added: Sequence[Json]
+    shop: Shop, key: str, purchase: str, returns: Sequence[Json], added: Sequence[Json]
 ) -> None:
-    quoted = prices.quote(shop, added)
-    cents = _added_cents(added, quoted) - _returned_cents(shop, purchase, order, returns)
     shop.db.run(
-        "INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, ?, 'unpaid', NULL)",
+        "INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, 'unpaid', '', NULL, NULL)",
         key,
         purchase,
         json.dumps(returns),
         json.dumps(added),
-        json.dumps(quoted),
-        max(cents, 0),
+        json.dumps(prices.quote(shop, added)),
         time.time() + PAY_WITHIN_SECONDS,
     )
 
@@ -76,24 +78,29 @@ def make(shop: Shop, key: str) -> Result:
     change = _load(shop, key)
     if change.state == "unpaid":
         try:
-            is_paid = change.surcharge_cents == 0 or _charge(shop, change)
+            is_paid = _charge(shop, change)
+            if is_paid is None and time.time() <= change.pay_by:
+                return Pending("payment", "the surcharge has no result yet")
+            if is_paid:
+                _move(shop, change, "unpaid", "paid")
+            else:
+                _move(shop, change, "unpaid", "ended", "the surcharge was not paid")
         except Postponed as reason:
             return Pending("other-change", str(reason))
-        if is_paid is None and time.time() <= change.pay_by:
-            return Pending("payment", "the surcharge has no result yet")
-        _move(shop, change, "unpaid", "paid" if is_paid else "ended")
+        except NeedsStaff as reason:
+            _move(shop, change, "unpaid", "ended", str(reason))
         change = _load(shop, key)
     if change.state == "unpaid":
         return Pending("other-change", "another change of the order has no result yet")
     if change.state == "ended":
         # It is not sent again: a restored cluster would have forgotten its refusal.
         shop.provider.refund(key)
-        return Refused("ended", "the change was refused or not paid, or its order has a debt")
+        return Refused("ended", change.refusal)
     result = _send(shop, change)
     if isinstance(result, Done):
         _book(shop, change, result.hold)
     if isinstance(result, Refused):
-        _end(shop, change)
+        _end(shop, change, result)
     return result
 
 
@@ -107,38 +114,18 @@ def open_keys(shop: Shop) -> list[str]:
     return shop.db.column(query)
 
 
-def _added_cents(added: Sequence[Json], quoted: prices.Prices) -> int:
-    """Returns the most that these lines can cost. The review afterwards refunds any excess."""
-    cents = 0
-    for line in added:
-        cents += max(quoted[item] for item in baskets.items_of(line)) * baskets.units_of(line)
-    return cents
-
-
-def _returned_cents(shop: Shop, purchase: str, order: Hold, returns: Sequence[Json]) -> int:
-    """Returns the least that these returns are worth. That is negative for a discount."""
-    order_prices = prices.of_order(shop, purchase)
-    cents = 0
-    for returned in returns:
-        unit_prices = [
-            order_prices.cents(line.item, line.change)
-            for line in order.lines or []
-            if line.id == returned.get("hold") or line.item == returned.get("item")
-            if line.billable
-        ]
-        # Holdfast refuses a return that fits no line.
-        cents += min(unit_prices, default=0) * baskets.units_of(returned)
-    return cents
-
-
 def _charge(shop: Shop, change: Change) -> bool | None:
-    """Returns the surcharge's result so far. It is `False` unless the order itself is paid."""
-    try:
-        if accounts.read(shop, change.purchase).surplus_cents < 0:
-            return False
-    except accounts.NeedsStaff:
-        return False
-    return shop.provider.charge(change.key, change.surcharge_cents)
+    """Begins the surcharge's payment, and returns its result so far.
+
+    The order can ship or change while the buyer pays, so each call prices the change again.
+    """
+    cents = surcharges.cents_for(shop, change.purchase, change.returns, change.lines, change.prices)
+    update = "UPDATE changes SET surcharge_cents = ? WHERE key = ? AND surcharge_cents IS NULL"
+    shop.db.run(update, cents, change.key)
+    [asked] = shop.db.column("SELECT surcharge_cents FROM changes WHERE key = ?", change.key)
+    if cents > asked:
+        raise NeedsStaff("the order has changed, and the surcharge no longer covers this change")
+    return asked == 0 or shop.provider.charge(change.key, asked)
 
 
 def _send(shop: Shop, change: Change) -> Done | Refused | Unknown:
@@ -154,29 +141,29 @@ def _send(shop: Shop, change: Change) -> Done | Refused | Unknown:
 
 def _book(shop: Shop, change: Change, order: Hold) -> None:
     with shop.db.transaction():
-        lines.remember(shop, change.purchase, order)
         if _move(shop, change, "paid", "done") and change.lines:
-            number = max((line.change or 0 for line in lines.recall(shop, order)), default=0)
+            number = max((line.change or 0 for line in order.lines or []), default=0)
             shop.db.run("UPDATE changes SET number = ? WHERE key = ?", number or None, change.key)
         purchases.request_review(shop, change.purchase)
 
 
-def _end(shop: Shop, change: Change) -> None:
-    _move(shop, change, "paid", "ended")
+def _end(shop: Shop, change: Change, refused: Refused) -> None:
+    _move(shop, change, "paid", "ended", refused.detail)
     if _load(shop, change.key).state == "done":
         shop.tell_staff(change.key, "Holdfast has lost this change, and now refuses it.")
         return
     shop.provider.refund(change.key)
 
 
-def _move(shop: Shop, change: Change, old: State, new: State) -> bool:
+def _move(shop: Shop, change: Change, old: State, new: State, refusal: str = "") -> bool:
     """Changes the state. Returns false if another call or another change has got there first."""
     with shop.db.transaction():
         if _load(shop, change.key).state != old:
             return False
         if new == "paid" and purchases.change_keys(shop, change.purchase, "paid"):
             return False
-        shop.db.run("UPDATE changes SET state = ? WHERE key = ?", new, change.key)
+        update = "UPDATE changes SET state = ?, refusal = ? WHERE key = ?"
+        shop.db.run(update, new, refusal, change.key)
         if new == "ended":
             # The review refunds the surcharge if the process dies before it does.
             purchases.request_review(shop, change.purchase)
@@ -184,15 +171,5 @@ def _move(shop: Shop, change: Change, old: State, new: State) -> bool:
 
 
 def _load(shop: Shop, key: str) -> Change:
-    row = shop.db.row("SELECT * FROM changes WHERE key = ?", key)
-    if row is None:
-        raise LookupError(f"no change has the key {key!r}")
-    return Change(
-        key=key,
-        purchase=row["purchase"],
-        returns=json.loads(row["returns"]),
-        lines=json.loads(row["lines"]),
-        surcharge_cents=row["surcharge_cents"],
-        pay_by=row["pay_by"],
-        state=row["state"],
-    )
+    [row] = shop.db.rows("SELECT * FROM changes WHERE key = ?", key)
+    return Change(**row)

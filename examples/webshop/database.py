@@ -1,5 +1,6 @@
 """A SQLite database that threads and processes can share."""
 
+import json
 import sqlite3
 import threading
 from collections.abc import Iterator
@@ -10,6 +11,9 @@ from typing import Any
 # The longest wait for the transaction of another process.
 BUSY_SECONDS = 60
 
+# A query returns the decoded value of a column whose type is `JSON`.
+sqlite3.register_converter("JSON", json.loads)
+
 
 class Database:
     """Outside of `transaction`, each statement is one durable transaction."""
@@ -17,7 +21,11 @@ class Database:
     def __init__(self, path: Path, schema: str) -> None:
         self._lock = threading.RLock()
         self._connection = sqlite3.connect(
-            path, timeout=BUSY_SECONDS, isolation_level=None, check_same_thread=False
+            path,
+            timeout=BUSY_SECONDS,
+            detect_types=sqlite3.PARSE_DECLTYPES,
+            isolation_level=None,
+            check_same_thread=False,
         )
         self._connection.row_factory = sqlite3.Row
         self.run("PRAGMA journal_mode = WAL")

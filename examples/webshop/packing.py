@@ -12,8 +12,8 @@ from dataclasses import asdict, dataclass
 
 from holdfast import Hold
 
-from . import accounts, purchases
-from .shop import Postponed, Shop
+from . import accounts
+from .shop import NeedsStaff, Postponed, Shop
 
 
 @dataclass(frozen=True)
@@ -41,27 +41,20 @@ class Parcel:
 
 
 def read_covered_order(shop: Shop, order_id: str) -> Hold:
-    """Reads an order. Raises `Postponed` unless the provider's present amount covers it."""
+    """Reads an order, and raises unless the provider's present amount covers it."""
     purchase = shop.db.row("SELECT key FROM purchases WHERE order_id = ?", order_id)
     if purchase is None:
-        raise Postponed("the shop knows no payment for this order")
-    try:
-        account = accounts.read(shop, purchase["key"])
-    except accounts.NeedsStaff as reason:
-        shop.tell_staff(purchase["key"], f"Check the payment, and ship by hand: {reason}.")
-        raise Postponed("the order's worth is unknown") from reason
+        raise Postponed("the shop knows no payment for this order: check it, and ship by hand")
+    account = accounts.read(shop, purchase["key"])
     if account.surplus_cents < 0:
-        raise Postponed(f"the buyer owes {-account.surplus_cents} cents")
+        raise NeedsStaff(f"the buyer owes {-account.surplus_cents} cents")
     return account.order
 
 
 def ship(shop: Shop, order: Hold) -> None:
     """Reports the shipment of an order from the list to ship, unless it lacks stock or money."""
-    if order.missing_lines:
-        # An item was deleted, and its unshipped units are owed back.
-        for key in shop.db.column("SELECT key FROM purchases WHERE order_id = ?", order.id):
-            purchases.request_review(shop, key)
-    if order.short:
+    # An order with a deleted item can stay `short` for ever, so it goes on to get its note.
+    if order.short and not order.missing_lines:
         return
     # The shipment below names the listed units, so it includes none that are added after this.
     read_covered_order(shop, order.id)
@@ -73,8 +66,8 @@ def ship(shop: Shop, order: Hold) -> None:
 def pack(shop: Shop, order_id: str) -> None:
     """Makes a parcel of the units that have shipped since the order's last parcel."""
     order = shop.client.get_hold(order_id)
-    if order is None:
-        shop.tell_staff(order_id, "Holdfast has lost this order. Check its last parcel.")
+    if order is None or order.missing_lines:
+        shop.tell_staff(order_id, "Holdfast has lost lines of this order. Check its last parcel.")
         shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
         return
     if _unpacked(shop, order):
@@ -84,10 +77,7 @@ def pack(shop: Shop, order_id: str) -> None:
         if contents := _unpacked(shop, order):
             insert = "INSERT INTO parcels (order_id, reference, contents) VALUES (?, ?, ?)"
             shop.db.run(insert, order.id, order.reference, json.dumps(list(map(asdict, contents))))
-        lines = order.lines or []
-        if _packed(shop, order_id).keys() - {line.id for line in lines}:
-            shop.tell_staff(order_id, "An item was deleted during the packing. Check the parcel.")
-        if any(line.to_ship for line in lines if line.ships):
+        if any(line.to_ship for line in order.lines or []):
             # An unanswered shipment may still act, so the order stays stored.
             update = "UPDATE packing SET packed = ? WHERE order_id = ?"
             shop.db.run(update, _counts_as_json(order), order_id)
@@ -103,21 +93,16 @@ def parcels(shop: Shop, after: int = 0) -> list[Parcel]:
     """Lists the parcels whose number is above `after`, oldest first."""
     found = []
     for row in shop.db.rows("SELECT * FROM parcels WHERE number > ? ORDER BY number", after):
-        contents = [ParcelLine(**line) for line in json.loads(row["contents"])]
+        contents = [ParcelLine(**line) for line in row["contents"]]
         found.append(Parcel(row["number"], row["order_id"], row["reference"], contents))
     return found
 
 
-def _packed(shop: Shop, order_id: str) -> dict[str, Counts]:
-    [stored] = shop.db.column("SELECT packed FROM packing WHERE order_id = ?", order_id)
-    return {line_id: Counts(**counts) for line_id, counts in json.loads(stored).items()}
-
-
 def _unpacked(shop: Shop, order: Hold) -> list[ParcelLine]:
-    packed = _packed(shop, order.id)
+    [packed] = shop.db.column("SELECT packed FROM packing WHERE order_id = ?", order.id)
     contents = []
     for line in order.lines or []:
-        before = packed.get(line.id, Counts())
+        before = Counts(**packed.get(line.id, {}))
         shipped = line.shipped - before.shipped
         # Units that were returned while their parcel waited for money are no longer paid for.
         returned = line.came_back - before.came_back

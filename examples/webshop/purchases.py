@@ -7,7 +7,6 @@ from urllib.parse import quote, urlencode
 
 from holdfast import Hold, Purchase
 
-from . import lines
 from .prices import Prices
 from .shop import Postponed, Shop
 
@@ -18,23 +17,17 @@ class StoredPurchase:
 
     key: str
     terms: Purchase
-    pay_within_ms: int | None
+    prices: Prices
     state: Literal["open", "sold", "ended"]
     order_id: str | None
-    origin: str
-    giver: str | None
-    credit_cents: int
     exchange_attempt: int
     reviews_requested: int
+    reviews_done: int
 
 
-def insert(
-    shop: Shop, key: str, terms: Purchase, prices: Prices, pay_within_ms: int | None
-) -> None:
-    statement = (
-        "INSERT INTO purchases (key, origin, terms, prices, pay_within_ms) VALUES (?, ?, ?, ?, ?)"
-    )
-    shop.db.run(statement, key, key, json.dumps(terms), json.dumps(prices), pay_within_ms)
+def insert(shop: Shop, key: str, terms: Purchase, prices: Prices) -> None:
+    statement = "INSERT INTO purchases (key, terms, prices) VALUES (?, ?, ?)"
+    shop.db.run(statement, key, json.dumps(terms), json.dumps(prices))
 
 
 def exists(shop: Shop, key: str) -> bool:
@@ -45,18 +38,7 @@ def load(shop: Shop, key: str) -> StoredPurchase:
     row = shop.db.row("SELECT * FROM purchases WHERE key = ?", key)
     if row is None:
         raise LookupError(f"no purchase has the key {key!r}")
-    return StoredPurchase(
-        key=key,
-        terms=json.loads(row["terms"]),
-        pay_within_ms=row["pay_within_ms"],
-        state=row["state"],
-        order_id=row["order_id"],
-        origin=row["origin"],
-        giver=row["giver"],
-        credit_cents=row["credit_cents"],
-        exchange_attempt=row["exchange_attempt"],
-        reviews_requested=row["reviews_requested"],
-    )
+    return StoredPurchase(**row)
 
 
 def book_sale(shop: Shop, key: str, order: Hold) -> None:
@@ -71,7 +53,6 @@ def book_sale(shop: Shop, key: str, order: Hold) -> None:
             shop.db.run(update, order.id, key)
             # After a crash, the order may have lost units before the shop knew of it.
             request_review(shop, key)
-        lines.remember(shop, key, order)
 
 
 def order_id(shop: Shop, key: str) -> str:
@@ -83,11 +64,10 @@ def order_id(shop: Shop, key: str) -> str:
 
 
 def read_order(shop: Shop, key: str) -> Hold:
-    """Reads the order of a sold purchase from Holdfast, and remembers its lines."""
+    """Reads the order of a sold purchase from Holdfast."""
     order = shop.client.get_hold(order_id(shop, key)) or _find_returned_order(shop, key)
     if order is None:
         raise Postponed(f"Holdfast lacks the order of {key!r}. After a restore, repeat `check_out`")
-    lines.remember(shop, key, order)
     return order
 
 
@@ -108,12 +88,6 @@ def _find_returned_order(shop: Shop, key: str) -> Hold | None:
     return order
 
 
-def sharing_money_with(shop: Shop, key: str) -> list[str]:
-    """Lists a purchase, and all that exchanges connect with it."""
-    query = "SELECT key FROM purchases WHERE origin = (SELECT origin FROM purchases WHERE key = ?)"
-    return shop.db.column(query, key)
-
-
 def change_keys(shop: Shop, key: str, state: str) -> list[str]:
     query = "SELECT key FROM changes WHERE purchase = ? AND state = ? ORDER BY rowid"
     return shop.db.column(query, key, state)
@@ -122,19 +96,10 @@ def change_keys(shop: Shop, key: str, state: str) -> list[str]:
 def request_review(shop: Shop, key: str) -> None:
     """Lets the next run of the jobs refund whatever the buyer has paid too much.
 
-    Call it also after a return or change that your staff has made outside of this program.
+    Call it also after a return that your staff has made outside of this program.
     """
     update = "UPDATE purchases SET reviews_requested = reviews_requested + 1 WHERE key = ?"
-    with shop.db.transaction():
-        for affected in sharing_money_with(shop, key):
-            shop.db.run(update, affected)
-
-
-def report_deleted_item(shop: Shop, item: str) -> None:
-    """Requests a review of the item's orders. No job finds those that have nothing to ship."""
-    query = "SELECT DISTINCT key FROM purchases JOIN lines USING (order_id) WHERE item = ?"
-    for key in shop.db.column(query, item):
-        request_review(shop, key)
+    shop.db.run(update, key)
 
 
 def finish_review(shop: Shop, purchase: StoredPurchase) -> None:

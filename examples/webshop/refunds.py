@@ -3,8 +3,10 @@
 A review never asks which return or payment has happened, so a repeat finds nothing more to refund.
 """
 
+from contextlib import suppress
+
 from . import accounts, purchases
-from .shop import Postponed, Shop
+from .shop import NeedsStaff, Postponed, Shop
 
 
 def review(shop: Shop, key: str) -> None:
@@ -16,28 +18,21 @@ def review(shop: Shop, key: str) -> None:
         if shop.provider.received_cents(payment) > 0:
             shop.provider.refund(payment)
     if purchase.state == "sold":
-        try:
+        # `accounts.read` has then left a note for the staff.
+        with suppress(NeedsStaff):
             _pay_surplus(shop, key)
-        except accounts.NeedsStaff as reason:
-            shop.tell_staff(key, f"Decide the refund, and make it at the provider: {reason}.")
     purchases.finish_review(shop, purchase)
 
 
 def _pay_surplus(shop: Shop, key: str) -> None:
-    """Refunds an order's balance minus its worth, but never more than the provider has left."""
-    shared = purchases.sharing_money_with(shop, key)
-    paid_out = sum(map(shop.provider.paid_out_cents, shared))
+    """Refunds an order's balance minus its worth."""
     account = accounts.read(shop, key)
-    # An exchange passes units on at their full price, although a discount may have paid for them.
-    surcharges = [paid for each in shared for paid in purchases.change_keys(shop, each, "done")]
-    left = sum(map(shop.provider.received_cents, shared + surcharges)) - paid_out
-    due = min(account.surplus_cents, left)
+    paid_out, due = account.paid_out_cents, account.surplus_cents
     if due > 0:
         # The key names the sum of the earlier payouts. If one of them is still on its way after
         # a crash, it has this key too, and the provider makes only one of the two.
-        origin = purchases.load(shop, key).origin
-        shop.provider.pay_out(f"{origin}/refund-after-{paid_out}", key, due)
-        if shop.provider.paid_out_cents(key) < account.paid_out_cents + due:
+        shop.provider.pay_out(f"{key}/refund-after-{paid_out}", key, due)
+        if shop.provider.paid_out_cents(key) < paid_out + due:
             raise Postponed("the provider does not show the whole refund yet")
 
 

@@ -1,7 +1,7 @@
--- The shop's tables. Money is in cents. A column `prices` is JSON: the cents of each item.
+-- The shop's tables. Money is in cents. A column `prices` has the cents of each item.
 
 -- Every key that a caller has used, with its request as JSON. The provider names payments by
--- these keys, so purchases, changes and returns share them.
+-- these keys, so purchases and changes share them.
 CREATE TABLE IF NOT EXISTS keys (
     key TEXT PRIMARY KEY,
     request TEXT NOT NULL
@@ -17,16 +17,10 @@ CREATE TABLE IF NOT EXISTS prices (
 -- number is optional and can be shared, and a restore can change Holdfast's id.
 CREATE TABLE IF NOT EXISTS purchases (
     key TEXT PRIMARY KEY,
-    terms TEXT NOT NULL,
-    prices TEXT NOT NULL,
-    pay_within_ms INTEGER,
+    terms JSON NOT NULL,
+    prices JSON NOT NULL,
     state TEXT NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'sold', 'ended')),
     order_id TEXT UNIQUE,
-    -- The purchase whose payment began a chain of exchanges. Without a giver, it is `key`.
-    origin TEXT NOT NULL,
-    -- For an exchange: the purchase that has passed the units on, and its price for them.
-    giver TEXT REFERENCES purchases,
-    credit_cents INTEGER NOT NULL DEFAULT 0,
     -- For a waiting list: the number in the key of the exchange that makes the order.
     exchange_attempt INTEGER NOT NULL DEFAULT 1,
     -- A flag would lose a request that arrives during a review, so these are counters.
@@ -34,45 +28,27 @@ CREATE TABLE IF NOT EXISTS purchases (
     reviews_done INTEGER NOT NULL DEFAULT 0
 );
 CREATE INDEX IF NOT EXISTS purchases_by_state ON purchases (state);
-CREATE INDEX IF NOT EXISTS purchases_by_origin ON purchases (origin);
 CREATE INDEX IF NOT EXISTS purchases_to_review ON purchases (key)
     WHERE reviews_done < reviews_requested;
-
--- Each order's lines as Holdfast last showed them.
-CREATE TABLE IF NOT EXISTS lines (
-    order_id TEXT NOT NULL,
-    id TEXT NOT NULL,
-    item TEXT NOT NULL,
-    change INTEGER,
-    sold INTEGER NOT NULL,
-    billable INTEGER,
-    ships INTEGER NOT NULL,
-    PRIMARY KEY (order_id, id)
-);
 
 CREATE TABLE IF NOT EXISTS changes (
     key TEXT PRIMARY KEY,
     purchase TEXT NOT NULL REFERENCES purchases,
-    returns TEXT NOT NULL,
-    lines TEXT NOT NULL,
-    prices TEXT NOT NULL,
-    surcharge_cents INTEGER NOT NULL,
+    returns JSON NOT NULL,
+    lines JSON NOT NULL,
+    prices JSON NOT NULL,
     -- In seconds of Unix time.
     pay_by REAL NOT NULL,
-    state TEXT NOT NULL DEFAULT 'unpaid' CHECK (state IN ('unpaid', 'paid', 'done', 'ended')),
+    state TEXT NOT NULL CHECK (state IN ('unpaid', 'paid', 'done', 'ended')),
+    -- Why the change has ended.
+    refusal TEXT NOT NULL,
+    -- The amount that the buyer was asked for.
+    surcharge_cents INTEGER,
     -- Holdfast's number for the change, once it has added lines.
     number INTEGER
 );
 CREATE INDEX IF NOT EXISTS changes_by_purchase ON changes (purchase);
 CREATE INDEX IF NOT EXISTS changes_by_state ON changes (state);
-
--- Returns of whole orders.
-CREATE TABLE IF NOT EXISTS returns (
-    key TEXT PRIMARY KEY,
-    purchase TEXT NOT NULL REFERENCES purchases,
-    after_shipment INTEGER NOT NULL,
-    is_answered INTEGER NOT NULL DEFAULT FALSE
-);
 
 -- One row: how far the shop has read the provider's list of changed payments.
 CREATE TABLE IF NOT EXISTS payment_feed (
@@ -80,23 +56,25 @@ CREATE TABLE IF NOT EXISTS payment_feed (
 );
 INSERT INTO payment_feed SELECT NULL WHERE NOT EXISTS (SELECT 1 FROM payment_feed);
 
--- The orders that are being shipped. `packed` is JSON: each line's `packing.Counts`.
+-- The orders that are being shipped. `packed` has each line's `packing.Counts`.
 CREATE TABLE IF NOT EXISTS packing (
     order_id TEXT PRIMARY KEY,
-    packed TEXT NOT NULL
+    packed JSON NOT NULL
 );
 
 CREATE TABLE IF NOT EXISTS parcels (
     number INTEGER PRIMARY KEY AUTOINCREMENT,
     order_id TEXT NOT NULL,
     reference TEXT,
-    contents TEXT NOT NULL
+    contents JSON NOT NULL
 );
 
 -- Cases that only the staff can decide. The subject is a key or an order's id.
+-- The staff deletes a note of the kind `check`. A debt (`unpaid`) and an entry that a job could not
+-- finish (`settle`, `pack`) have their note for as long as they last.
 CREATE TABLE IF NOT EXISTS notes (
-    kind TEXT NOT NULL CHECK (kind IN ('check', 'unpaid')),
+    kind TEXT NOT NULL CHECK (kind IN ('check', 'unpaid', 'settle', 'pack')),
     subject TEXT NOT NULL,
     text TEXT NOT NULL,
-    PRIMARY KEY (subject, text)
+    PRIMARY KEY (subject, kind, text)
 );

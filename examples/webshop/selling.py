@@ -13,19 +13,14 @@ from .shop import Shop
 PAY_WITHIN_MS = 30 * 60_000
 
 
-def begin(
-    shop: Shop, key: str, terms: Purchase, pay_within_ms: int = PAY_WITHIN_MS
-) -> Sold | NotSold | Pending:
+def begin(shop: Shop, key: str, terms: Purchase) -> Sold | NotSold | Pending:
     """Stores a purchase with today's prices, and begins its checkout. This is the button."""
-    baskets.check_purchase(terms, pay_within_ms)
+    baskets.check_purchase(terms)
     if "item" in terms and not purchases.exists(shop, key):
-        waiting.check_hold(shop, terms)
+        baskets.check_items(shop.client, [terms])
     with shop.db.transaction():
         if shop.claim_key(key, terms):
-            # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.
-            is_order = "item" not in terms
-            quoted = prices.quote(shop, baskets.lines_of(terms))
-            purchases.insert(shop, key, terms, quoted, pay_within_ms if is_order else None)
+            purchases.insert(shop, key, terms, prices.quote(shop, baskets.lines_of(terms)))
     return check_out(shop, key)
 
 
@@ -39,7 +34,8 @@ def check_out(shop: Shop, key: str) -> Sold | NotSold | Pending:
         key=key,
         charge=partial(charge, shop),
         refund=partial(refund, shop),
-        pay_within_ms=purchase.pay_within_ms,
+        # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.
+        pay_within_ms=None if "item" in purchase.terms else PAY_WITHIN_MS,
         paid=shop.provider.received_cents(key) > 0,
     )
     if isinstance(result, Sold) and "item" in purchase.terms:
@@ -54,7 +50,7 @@ def check_out(shop: Shop, key: str) -> Sold | NotSold | Pending:
 
 def charge(shop: Shop, key: str, order: Hold) -> bool | None:
     """Begins the payment for held units, and returns its result so far."""
-    quoted = prices.of_order(shop, key).of_purchase
+    quoted = purchases.load(shop, key).prices
     lines = order.lines if order.order else [order]
     if lines is None:
         raise ValueError(f"the order {order.id} was read without its lines")
@@ -73,33 +69,6 @@ def refund(shop: Shop, key: str) -> None:
         shop.tell_staff(key, "Holdfast has lost this sale. Record it, or refund it by hand.")
         return
     shop.provider.refund(key)
-
-
-def book_exchange(shop: Shop, key: str, order: Hold, giver: str) -> None:
-    """Books the order with which an exchange has passed units on from the purchase `giver`.
-
-    `key` is that of the exchange. The units keep the giver's price, and the giver's payment
-    covers them. After a crash, repeat the exchange and this call.
-    """
-    if purchases.exists(shop, key):
-        shop.claim_key(key, {"giver": giver})  # Raises if the key belongs to another request.
-        purchases.book_sale(shop, key, order)
-        return
-    giver_lines = purchases.read_order(shop, giver).lines or []
-    [given] = (line for line in giver_lines if line.id == order.replaces)
-    cents = prices.of_order(shop, giver).cents(given.item, given.change)
-    if cents < 0:
-        raise ValueError("a discount cannot be passed on, because the giver keeps it too")
-    units = sum(line.quantity for line in order.lines or [] if not line.included)
-    # Units that were passed on are no longer sold in the giver's line, and stay billable there.
-    credit_cents = cents * min(units, (given.billable or 0) - given.sold)
-    with shop.db.transaction():
-        if shop.claim_key(key, {"giver": giver}):
-            # No checkout has made this order, so it has no terms to repeat.
-            purchases.insert(shop, key, terms={}, prices={given.item: cents}, pay_within_ms=None)
-            update = "UPDATE purchases SET origin = ?, giver = ?, credit_cents = ? WHERE key = ?"
-            shop.db.run(update, purchases.load(shop, giver).origin, giver, credit_cents, key)
-        purchases.book_sale(shop, key, order)
 
 
 def open_keys(shop: Shop) -> list[str]:

@@ -3,9 +3,8 @@
 import json
 import re
 from pathlib import Path
-from typing import Literal
 
-from holdfast import Client, HoldfastError
+from holdfast import Client
 
 from .database import Database
 from .provider import Provider
@@ -15,18 +14,21 @@ SCHEMA = Path(__file__).with_name("schema.sql").read_text()
 # Holdfast ignores quotes around a key, so two keys of the shop could name one order.
 KEY = re.compile(r"[!#-~]{1,100}")
 
-NoteKind = Literal["check", "unpaid"]
-
 
 class Postponed(Exception):
     """The work cannot go on yet. The next run of the jobs tries again."""
+
+
+class NeedsStaff(Exception):
+    """The shop refuses the work, because it could lose money by it."""
 
 
 class Shop:
     """Threads may share a shop, and several processes may open the same database."""
 
     def __init__(self, client: Client, provider: Provider, path: Path) -> None:
-        _check_cluster(client)
+        # This raises on a cluster that cannot list the orders to ship, before any buyer has paid.
+        client.request("GET", "/v1/orders?unshipped=true&limit=1")
         self.client = client
         self.provider = provider
         self.db = Database(path, SCHEMA)
@@ -47,20 +49,6 @@ class Shop:
             raise ValueError(f"the key {key!r} belongs to another request: make a new key")
         return False
 
-    def tell_staff(self, subject: str, text: str, kind: NoteKind = "check") -> None:
+    def tell_staff(self, subject: str, text: str, kind: str = "check") -> None:
         """Adds a row to the table `notes`, unless it is there."""
         self.db.run("INSERT OR IGNORE INTO notes VALUES (?, ?, ?)", kind, subject, text)
-
-
-def _check_cluster(client: Client) -> None:
-    """Raises unless the cluster lists orders to ship. The shop's token may read that list."""
-    try:
-        client.request("GET", "/v1/orders?unshipped=true&limit=1")
-    except HoldfastError as error:
-        if error.problem.get("reason") != "several-shards":
-            raise
-        raise RuntimeError(
-            "the cluster has homes by item, so the shop would take money and pack "
-            "nothing: found one with `holdfast cluster init`, or convert this one with "
-            "`holdfast regroup`"
-        ) from None

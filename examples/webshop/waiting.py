@@ -5,22 +5,13 @@ So the shop exchanges the sold hold for an order of the same units. An exchange 
 which no other buyer can get them.
 """
 
-from holdfast import Held, Hold, Json, Pending, Purchase, Refused, Sold
+from holdfast import Held, Hold, Json, Pending, Refused, Sold
 
 from .purchases import StoredPurchase
 from .shop import Shop
 
 # No later attempt can succeed: the item is spread, or the staff has shipped the hold.
 LASTING_REFUSALS = ("validation", "hold-shipped")
-
-
-def check_hold(shop: Shop, terms: Purchase) -> None:
-    """Raises `ValueError` for an unknown item or region, whose hold would never get a verdict."""
-    item = shop.client.get_item(terms["item"])
-    if item is None:
-        raise ValueError(f"Holdfast has no item {terms['item']!r}")
-    if "region" in terms and terms["region"] not in item.regions:
-        raise ValueError(f"the item {item.item!r} has no region {terms['region']!r}")
 
 
 def known_order(shop: Shop, purchase: StoredPurchase) -> Hold | None:
@@ -59,9 +50,6 @@ def exchange_for_order(shop: Shop, purchase: StoredPurchase, hold: Hold) -> Sold
     if result.reason in LASTING_REFUSALS:
         shop.tell_staff(purchase.key, f"{hold.id} cannot become an order. Ship it by hand.")
         return Sold(hold)
-    if result.reason == "item-paused":
-        advice = "Resume the item: until then, the sale can neither ship nor be cancelled."
-        shop.tell_staff(purchase.key, f"{hold.id} is paid, but {hold.item} is paused. {advice}")
     if result.reason == "key-voided":
         # The client has voided the key after a lost answer. A second key cannot make a second
         # order, because each attempt gives back all units of the hold.

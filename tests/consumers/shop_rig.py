@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from holdfast import Client
 from shop_steps import watch_steps
-from webshop import changes, jobs, refunds, returns
+from webshop import changes, jobs, refunds
 from webshop.provider import StandInProvider
 from webshop.shop import Shop
 
@@ -122,9 +122,8 @@ class Rig:
         return self.shop.db.row("SELECT 1 FROM keys WHERE key = ?", key) is not None
 
     def has_work(self) -> bool:
-        """Returns whether a change, a return or a refund is unfinished."""
-        lists = changes.open_keys, returns.open_keys, refunds.keys_to_review
-        return any(find(self.shop) for find in lists)
+        """Returns whether a change or a refund is unfinished."""
+        return bool(changes.open_keys(self.shop) or refunds.keys_to_review(self.shop))
 
     def state(self, table: str, key: str) -> str:
         [state] = self.shop.db.column(f"SELECT state FROM {table} WHERE key = ?", key)

@@ -3,7 +3,8 @@
 The shop is killed between its steps, its callbacks are lost, and its prices change. The provider
 refunds and charges back. The test keeps its own record of shelves, parcels and prices. Each parcel
 has had what was on the shelf, and was covered by the provider's amount at that moment. In the end
-each buyer has paid for exactly what they keep. `SHOP_SEEDS=200` runs more.
+each buyer has paid for exactly what they keep, unless the staff has taken the order out of the
+shop's hands and has a note of it. `SHOP_SEEDS=200` runs more.
 """
 
 import os
@@ -15,6 +16,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
+import pytest
 from holdfast import Client, Done, Held, Refused
 from servers import dev_node, wait_until
 from shop_rig import Rig, failures_in
@@ -23,11 +25,17 @@ from webshop import changes, jobs, packing, prices, purchases, returns, selling
 SEEDS, STEPS = int(os.environ.get("SHOP_SEEDS", "20")), 80
 WAREHOUSES = ["tea/berlin", "tea/lyon"]
 PRICES = {"coat": 9000, "scarf": 700, "mug": 1200, "set": 2000, "teapot": 3100, "lamp": 4500}
-PRICES |= {"show": 4300, "opera": 6100, "vip": 8900} | dict.fromkeys(WAREHOUSES, 530)
-PARTS = {"set": {"mug": 2, "day": 1}, "vip": {"cap": 1, "day": 1}}
-NEVER_SHIP = {"day", "show", "opera", "vip"}
+PRICES |= {"show": 4300, "opera": 6100, "vip": 5000, "fan": 5000, "cap": 1500, "promo": -2000}
+PRICES |= dict.fromkeys(WAREHOUSES, 530)
+# The tickets `vip` and `fan` each have a part that ships. The pin has no price.
+PARTS = {"set": {"mug": 2, "day": 1}, "vip": {"cap": 1, "day": 1}, "fan": {"pin": 1}}
+NEVER_SHIP = {"day", "show", "opera", "vip", "fan", "promo"}
 # A bundle follows its parts.
-TOTALS = dict.fromkeys(["day", "cap", *PRICES], 200) | {"teapot": 0, "opera": 0, "tea/berlin": 3}
+TOTALS = dict.fromkeys(["day", "cap", "pin", *PRICES], 200) | {
+    "teapot": 0,
+    "opera": 0,
+    "tea/berlin": 3,
+}
 # Every second history spreads some of these.
 MAY_SPREAD = ["coat", "scarf", "mug", "cap", "day", "show", "set", "vip"]
 PRE_ORDERS = 6
@@ -36,8 +44,7 @@ WAITING_LIST = {"waiting": {}, "limit_per_buyer": TOTALS["lamp"], "buyer_require
 
 def contents(item, units):
     """Returns the entries of a parcel with these units."""
-    each = {item: 1} | PARTS.get(item, {})
-    return +Counter({name: n * units for name, n in each.items() if name not in NEVER_SHIP})
+    return +Counter({it: n for it, n in with_parts(item, units).items() if it not in NEVER_SHIP})
 
 
 def is_at_rest(client: Client, items: Iterable[str]) -> bool:
@@ -59,24 +66,31 @@ class Line:
 class Order:
     key: str
     id: str
-    # The order whose exchange has made this one, and the price of those units.
-    giver: "Order | None" = None
-    credit_cents: int = 0
     passed_on_cents: int = 0
     surcharges: list[str] = field(default_factory=list)
     lines: list[Line] = field(default_factory=list)
+    # The parts that the buyer keeps without their ticket, and their price if they have one.
+    kept_parts: Counter[str] = field(default_factory=Counter)
+    kept_parts_cents: int = 0
+    # The staff has done something that the shop does not price.
+    is_for_staff: bool = False
+
+    def sum_cents(self):
+        kept = sum(line.cents * (line.sent + line.unsent) for line in self.lines)
+        return kept + self.passed_on_cents + self.kept_parts_cents
 
     def worth_cents(self):
-        kept = sum(line.cents * (line.sent + line.unsent) for line in self.lines)
-        return kept + self.passed_on_cents
+        return max(self.sum_cents(), 0)
+
+    def has_sent_ticket(self):
+        return any(it.sent and it.item in NEVER_SHIP for it in self.lines)
+
+    def has(self, item):
+        return any(item == it.item or item in PARTS.get(it.item, ()) for it in self.lines)
 
 
-def keeps_its_tickets(order, result):
-    """Returns whether a whole return was refused, because the buyer would keep other units."""
-    if not isinstance(result, Refused) or result.reason != "choice-required":
-        return False
-    assert any(it.unsent and it.item in NEVER_SHIP for it in order.lines)
-    return True
+def with_parts(item, units):
+    return Counter({name: n * units for name, n in ({item: 1} | PARTS.get(item, {})).items()})
 
 
 class History:
@@ -90,6 +104,8 @@ class History:
         self.orders, self.shelf, self.deleted = {}, Counter(TOTALS), set()
         # The payments that are taken back now.
         self.disputes = set()
+        # The orders that exchanges have made, by their ids, with their units.
+        self.gifts = {}
         self.spread = self.dice.sample(MAY_SPREAD, seed % 2 * 4)
         for item, total in TOTALS.items():
             parts = [{"item": it, "quantity": n} for it, n in PARTS.get(item, {}).items()]
@@ -120,10 +136,7 @@ class History:
 
     def surplus_cents(self, order):
         """Returns the money that the provider has for an order now, less the order's worth."""
-        cents = self.rig.net_cents(order.key, *order.surcharges) - order.worth_cents()
-        if order.giver:
-            cents += max(order.credit_cents + min(self.surplus_cents(order.giver), 0), 0)
-        return cents
+        return self.rig.net_cents(order.key, *order.surcharges) - order.worth_cents()
 
     def maybe_settle(self):
         """The job runs only each minute, so an order can change again before its review."""
@@ -139,7 +152,7 @@ class History:
         """Returns a random order with one of its lines. Raises `StopIteration` if none fits."""
         lines = [(order, it) for order in self.orders.values() for it in order.lines]
         self.dice.shuffle(lines)
-        return next((o, it) for o, it in lines if it.item not in self.deleted and is_wanted(it))
+        return next((o, it) for o, it in lines if not o.is_for_staff and is_wanted(it))
 
     def basket(self, most):
         lines = []
@@ -147,6 +160,8 @@ class History:
             units = self.dice.randint(1, 3)
             choice = {"from": WAREHOUSES} if item in WAREHOUSES else {"item": item}
             lines.append(choice | {"quantity": units})
+        if most > 1 and self.dice.random() < 0.3:
+            lines.append({"item": "promo", "quantity": 1})
         return lines
 
     def some_of(self, line, units):
@@ -192,22 +207,64 @@ class History:
         keys = self.rig.provider.db.column("SELECT key FROM payments ORDER BY rowid")
         self.rig.attempt(jobs.on_payment, next(iter(self.dice.sample(keys, len(keys)))))
 
-    def buy_more(self, order=None, lines=None):
-        order, key, lines = order or self.pick(bool)[0], next(self.keys), lines or self.basket(1)
-        quoted = self.prices_of(lines)
+    def change(self, order, lines, returned=(), returned_cents=0):
+        """Asks for a change, and pays its surcharge. Returns whether the change was made."""
+        key, quoted = next(self.keys), self.prices_of(lines)
+        if self.deleted & quoted.keys():
+            with pytest.raises(ValueError, match="no item"):
+                changes.begin(self.rig.shop, key, order.key, returned, lines)
+            return False
+        cents = sum(max(self.prices_of([it]).values()) * it["quantity"] for it in lines)
+        due = max(order.sum_cents() + cents - returned_cents - order.worth_cents(), 0)
         has_debt = self.surplus_cents(order) < 0
         order.surcharges.append(key)
-        self.rig.submit(changes.begin, key, order.key, added=lines)
+        self.rig.submit(changes.begin, key, order.key, returned, lines)
         if self.dice.random() < 0.2:
             self.change_prices()
         self.rig.pay(key)
-        if self.rig.state("changes", key) == "done":
-            assert not has_debt
-            now = self.client.get_hold(order.id)
-            self.add_lines(order, [it for it in now.lines if it.change == now.changes], quoted)
-        else:
-            # An order with a debt takes no surcharge.
-            assert self.rig.payment(key) == (None if has_debt else "cancelled")
+        # An order with a debt takes no surcharge.
+        assert not has_debt or self.rig.payment(key) is None
+        if self.rig.state("changes", key) != "done":
+            assert self.rig.payment(key) in (None, "cancelled")
+            return False
+        assert self.rig.provider.received_cents(key) == due
+        now = self.client.get_hold(order.id)
+        self.add_lines(order, [it for it in now.lines if it.change == now.changes], quoted)
+        return True
+
+    def buy_more(self, order=None, lines=None):
+        self.done["added"] += self.change(order or self.pick(bool)[0], lines or self.basket(1))
+
+    def swap(self):
+        order, line = self.pick(lambda it: it.unsent)
+        if self.change(order, self.basket(2), [self.some_of(line, 1)], line.cents):
+            line.unsent -= 1
+            self.done["swapped"] += 1
+
+    def keep_the_part(self, order, line):
+        line.sent -= 1
+        order.kept_parts += contents(line.item, 1)
+        order.kept_parts_cents += sum(self.prices.get(it, 0) for it in contents(line.item, 1))
+
+    def swap_a_ticket_without_its_part(self):
+        """The shop may refuse this or price it. The laws hold either way."""
+        order, line = self.pick(lambda it: it.sent and it.item in NEVER_SHIP)
+        lines = self.dice.choice([[], [{"item": "coat", "quantity": 1}]])
+        if self.change(order, lines, [self.some_of(line, 1)], line.cents):
+            self.keep_the_part(order, line)
+
+    def return_a_ticket_by_hand(self):
+        order, line = self.pick(lambda it: it.sent and it.item in NEVER_SHIP)
+        result = self.client.change(order.id, key=next(self.keys), returns=[self.some_of(line, 1)])
+        assert isinstance(result, Done), result
+        self.keep_the_part(order, line)
+        order.is_for_staff = True
+        self.review(order)
+
+    def ask_about_an_order_of_the_staff(self):
+        order, key = next(it for it in self.orders.values() if it.is_for_staff), next(self.keys)
+        self.rig.submit(returns.take_back, key, order.key, True)
+        assert self.rig.state("changes", key) == "ended"
 
     def buy_the_same_again(self):
         order, line = self.pick(lambda it: it.item in ("coat", "scarf", "mug", "set"))
@@ -234,91 +291,100 @@ class History:
         self.rig.provider.set_chargeback(key, 0)
         self.rig.provider.pay(key)
 
-    def take_back(self, order, returned):
-        key = next(self.keys)
-        self.rig.submit(changes.begin, key, order.key, returns=[returned])
-        assert self.rig.state("changes", key) == "done"
-        self.maybe_settle()
+    def take_back(self, order, line, units, **options):
+        returned = self.some_of(line, units) | options
+        assert self.change(order, [], [returned], line.cents * units)
 
     def cancel_units(self):
-        order, line = self.pick(lambda it: it.unsent)
+        order, line = self.pick(lambda it: it.unsent and it.cents > 0)
         units = self.dice.randint(1, line.unsent)
-        self.take_back(order, self.some_of(line, units))
+        self.take_back(order, line, units)
         line.unsent -= units
-
-    def cancel_the_rest(self):
-        order, _ = self.pick(lambda it: it.unsent and it.item not in NEVER_SHIP)
-        key = next(self.keys)
-        self.rig.submit(returns.cancel, key, order.key)
-        assert self.rig.state("changes", key) == "done"
         self.maybe_settle()
-        for line in order.lines:
-            line.unsent *= line.item in NEVER_SHIP
 
     def return_order(self, order, after_shipment):
         key = next(self.keys)
         self.rig.submit(returns.take_back, key, order.key, after_shipment)
-        repeat = self.client.return_units(order.id, key=key, after_shipment=after_shipment)
-        if keeps_its_tickets(order, repeat):
-            assert key not in returns.open_keys(self.rig.shop)
-            return False
-        assert isinstance(repeat, Done) and repeat.replayed, repeat
+        assert self.rig.payment(key) is None
+        if order.has_sent_ticket() and not after_shipment:
+            assert self.rig.state("changes", key) == "ended"
+            return
+        assert self.rig.state("changes", key) == "done"
+        for line in (it for it in order.lines if it.cents > 0):
+            line.unsent = 0
+            if after_shipment:
+                self.shelf.update(contents(line.item, line.sent))
+                line.sent = 0
+        # A discount belongs to the goods that the buyer still pays for.
+        if not order.passed_on_cents and not any(it.sent for it in order.lines):
+            for line in order.lines:
+                line.unsent = 0
         self.maybe_settle()
-        return True
 
-    def return_the_rest(self):
+    def cancel_the_rest(self):
+        order, _ = self.pick(lambda it: it.unsent and it.cents > 0)
+        self.return_order(order, after_shipment=False)
+
+    def add_and_cancel_after_a_discount(self):
+        count = len(self.orders)
+        self.buy([{"item": "coat", "quantity": 1}, {"item": "promo", "quantity": 1}])
+        order = next(iter(list(self.orders.values())[count:]))
+        self.pack()
+        self.buy_more(order, [{"item": "scarf", "quantity": 2}])
+        if any(it.unsent and it.cents > 0 for it in order.lines):
+            self.return_order(order, after_shipment=False)
+
+    def return_the_rest_by_hand(self):
         order, _ = self.pick(lambda it: it.unsent and it.item not in NEVER_SHIP)
-        # The buyer would keep the cap of a ticket.
-        if any(it.item == "vip" for it in order.lines):
+        # The buyer would keep the part of a ticket.
+        if order.has_sent_ticket():
             return
-        if self.dice.random() < 0.5:
-            result = self.client.return_units(order.id, key=next(self.keys))
-            if keeps_its_tickets(order, result):
-                return
-            assert isinstance(result, Done)
-            self.review(order)
-        elif not self.return_order(order, after_shipment=False):
+        result = self.client.return_units(order.id, key=next(self.keys))
+        if isinstance(result, Refused):
+            assert result.reason == "choice-required"
+            assert any(it.unsent and it.item in NEVER_SHIP for it in order.lines)
             return
+        assert isinstance(result, Done)
         for line in order.lines:
             line.unsent = 0
+        self.review(order)
 
     def send_units_back(self):
         order, line = self.pick(lambda it: it.sent)
         units, restock = self.dice.randint(1, line.sent), self.dice.random() < 0.7
-        options = {"after_shipment": True, "restock": restock}
-        self.take_back(order, self.some_of(line, units) | options)
+        self.take_back(order, line, units, after_shipment=True, restock=restock)
         line.sent -= units
         self.shelf.update(contents(line.item, units * restock))
+        self.maybe_settle()
 
     def send_all_back(self):
-        order, _ = self.pick(lambda it: it.sent)
-        if not self.return_order(order, after_shipment=True):
-            return
-        for line in order.lines:
-            self.shelf.update(contents(line.item, line.sent))
-        order.lines.clear()
+        self.return_order(self.pick(lambda it: it.sent)[0], after_shipment=True)
 
     def pass_on(self):
-        order, line = self.pick(lambda it: it.unsent and it.item in NEVER_SHIP)
+        order, line = self.pick(lambda it: it.unsent and it.item in NEVER_SHIP and it.cents > 0)
         key, units = next(self.keys), self.dice.randint(1, line.unsent)
         given = self.some_of(line, units)
         wish = {"item": line.item} | {name: it for name, it in given.items() if name != "hold"}
         terms = {"key": key, "buyer": key, "reference": key, "returns": given, "confirm": True}
         if isinstance(new := self.client.place_order([wish], **terms), Held):
-            self.rig.finish(selling.book_exchange, key, new.hold, order.key)
-            gift = Order(key, new.hold.id, giver=order, credit_cents=line.cents * units)
-            self.orders[key] = gift
-            self.add_lines(gift, new.hold.lines, {line.item: line.cents})
-            order.passed_on_cents += gift.credit_cents
+            self.gifts[new.hold.id] = with_parts(line.item, units)
+            order.passed_on_cents += line.cents * units
             line.unsent -= units
-        self.maybe_settle()
+        self.review(order)
 
-    def is_stranded(self, line):
-        """Only the staff can settle the deleted cap of a deleted ticket."""
-        return line.item == "vip" and {"vip", "cap"} <= self.deleted
+    def call_the_show_off(self):
+        self.pick(lambda it: it.unsent and it.item == "show")
+        self.client.cancel_item("show")
+        list(self.client.return_sales("show"))
+        for units in self.gifts.values():
+            del units["show"]
+        for order in (it for it in self.orders.values() if it.has("show")):
+            for line in (it for it in order.lines if it.item == "show"):
+                line.unsent = 0
+            self.review(order)
 
     def send(self, line):
-        parcel = contents(line.item, 0 if self.is_stranded(line) else line.unsent)
+        parcel = contents(line.item, line.unsent)
         self.shelf.subtract(parcel)
         assert not -self.shelf, "a parcel has units that were not on the shelf"
         if parcel:
@@ -326,9 +392,7 @@ class History:
         return parcel
 
     def ship_a_line_by_hand(self):
-        order, some = self.pick(lambda it: it.unsent and it.item in ("coat", "scarf"))
-        # The refund of a deleted item assumes that its older lines have shipped first.
-        line = next(it for it in order.lines if it.unsent and it.item == some.item)
+        _, line = self.pick(lambda it: it.unsent and it.item in ("coat", "scarf"))
         now = self.client.get_hold(line.id)
         assert isinstance(self.client.ship(line.id, shipped=now.sold + now.came_back), Done)
         self.send(line)
@@ -339,10 +403,12 @@ class History:
 
     def pack(self):
         self.rig.finish(jobs.pack)
-        waiting = (self.order_with(it.id) for it in self.client.orders_to_ship())
+        listed = {it.id for it in self.client.orders_to_ship()}
+        waiting = map(self.order_with, listed - self.gifts.keys())
         self.done["withheld"] += sum(self.surplus_cents(it) < 0 for it in waiting)
         for parcel in packing.parcels(self.rig.shop, after=self.last_parcel):
             order, self.last_parcel = self.order_with(parcel.order_id), parcel.number
+            assert not order.is_for_staff, f"the worth of {order.key} is unknown"
             assert self.surplus_cents(order) >= 0, f"the parcel of {order.key} is not paid for"
             packed = sum((Counter({it.item: it.units}) for it in parcel.contents), Counter())
             assert packed == sum(map(self.send, order.lines), Counter()), order.key
@@ -365,55 +431,48 @@ class History:
         self.spread.remove(item)
 
     def delete(self, among=PRICES):
-        waits = self.dice.random() < 0.7
-        sold = self.pick(lambda it: it.item in among and (it.unsent or not waits))[1].item
-        item = self.dice.choice(
-            [it for it in (sold, *PARTS.get(sold, ())) if it not in self.deleted]
-        )
+        sold = self.pick(lambda it: it.item in among)[1].item
+        item = self.dice.choice([sold, *PARTS.get(sold, ())])
         self.rig.settle()
-        path = f"/v1/items/{item.replace('/', '%2F')}?erase_sales=true"
-        named = self.client.request("DELETE", path)
+        self.client.delete_item(item, erase_sales=True)
         self.deleted.add(item)
-        for line in (it for order in self.orders.values() for it in order.lines if it.item == item):
-            assert not line.sent + line.unsent or line.id in [it["id"] for it in named["sales"]]
-            self.done["undeliverable"] += bool(line.unsent and item not in NEVER_SHIP)
-            line.unsent *= item in NEVER_SHIP
+        for order in (it for it in self.orders.values() if it.has(item)):
+            wait_until("it is erased", partial(self.lacks_lines, order, item))
+            order.is_for_staff = True
+            self.rig.finish(purchases.request_review, order.key)
+
+    def lacks_lines(self, order, item):
+        return all(it.item != item for it in self.client.get_hold(order.id).lines)
 
     def break_a_bundle(self):
         bundle = self.dice.choice(list(PARTS))
         self.buy([{"item": bundle}])
         self.delete(among=[bundle])
 
-    def cancel_broken_bundles(self):
-        """Does as the staff do with the orders that still wait when every shelf is full."""
-        for waiting in self.client.orders_to_ship():
-            order = self.order_with(waiting.id)
-            for short in (it for it in waiting.lines if it.short):
-                self.done["broken"] += 1
-                assert isinstance(self.client.return_units(short.id, key="broken"), Done)
-                for line in (it for it in order.lines if it.id == short.id):
-                    assert self.deleted & set(PARTS[line.item])
-                    line.unsent = 0
-            self.review(order)
-
     def take(self, step):
-        """Takes a step, in which no payout may exceed the money that the provider has left."""
+        """Takes a step. It pays out no money that is earned, and only a bank makes a debt."""
         paid_out = {key: self.rig.provider.paid_out_cents(key) for key in self.orders}
+        for_staff = {key for key, order in self.orders.items() if order.is_for_staff}
+        debts = {key: max(-self.surplus_cents(it), 0) for key, it in self.orders.items()}
         step()
         self.done[step.__name__] += 1
         for key, before in paid_out.items():
+            surplus = self.surplus_cents(self.orders[key])
             if self.rig.provider.paid_out_cents(key) > before:
-                assert self.surplus_cents(self.orders[key]) >= 0, f"{key} is refunded too much"
+                assert surplus >= 0 and key not in for_staff, f"{key} is refunded too much"
+            if step != self.lose_a_payment and not self.orders[key].is_for_staff:
+                assert -surplus <= debts[key], f"{key} owes money after {step.__name__}"
 
     def run(self):
-        rare = [self.close, self.delete, self.delete, self.pack_after_a_crash, self.send_all_back]
-        rare += [self.collapse, self.collapse]
+        rare = [self.close, self.delete, self.pack_after_a_crash, self.call_the_show_off]
+        rare += [self.return_a_ticket_by_hand, self.ask_about_an_order_of_the_staff]
+        rare += [self.collapse, self.send_all_back, self.add_and_cancel_after_a_discount] * 2
         rare += [self.wait_for_a_lamp, self.change_prices] * 2
         rare += [self.buy_the_same_again, self.regain_a_payment] * 2
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
-        usual += [self.lose_a_payment]
-        usual += [self.count_teapots, self.repeat_callback, self.return_the_rest]
+        usual += [self.lose_a_payment, self.swap, self.swap_a_ticket_without_its_part]
+        usual += [self.count_teapots, self.repeat_callback, self.return_the_rest_by_hand]
         for step in [*self.dice.choices(rare + 4 * usual, k=STEPS), self.break_a_bundle]:
             with suppress(StopIteration):
                 self.take(step)
@@ -421,38 +480,38 @@ class History:
         while self.disputes:
             self.regain_a_payment()
         self.count_teapots(delivered=2 * PRE_ORDERS)
-        self.cancel_broken_bundles()
         # An order is short while the lines of a deleted item are being erased.
-        wait_until("none waits", lambda: not any(it.short for it in self.client.orders_to_ship()))
-        self.pack()
+        wait_until("only the staff's orders are left", self.has_packed_all)
         self.rig.settle()
+
+    def has_packed_all(self):
+        self.pack()
+        left = {it.id for it in self.client.orders_to_ship()} - self.gifts.keys()
+        return all(self.order_with(it).is_for_staff for it in left)
 
     def check(self):
         wait_until("write-offs are at home", lambda: is_at_rest(self.client, MAY_SPREAD))
-        assert list(self.client.orders_to_ship()) == []
         assert not self.rig.has_work()
-        reported = set()
-        for kind, subject in self.rig.notes():
-            assert kind == "check" and self.deleted and subject in self.orders, subject
-            reported.add(subject)
-        sold = Counter()
+        for_staff = [it for it in self.orders.values() if it.is_for_staff]
+        gifts = {it.id for it in self.client.orders_to_ship()} & self.gifts.keys()
+        needed = {("check", it.key) for it in for_staff} | {("pack", it) for it in gifts}
+        # The shop stops following the debt of an order that it cannot price.
+        allowed = needed | {("unpaid", it.key) for it in for_staff}
+        assert needed <= set(self.rig.notes()) <= allowed
+        sold = sum(self.gifts.values(), Counter())
         for number, order in self.orders.items():
-            assert self.surplus_cents(order) == 0, (number, order)
+            assert order.is_for_staff or self.surplus_cents(order) == 0, (number, order)
+            sold += order.kept_parts
             for line in order.lines:
-                is_reported = number in reported and self.is_stranded(line)
-                assert is_reported or not contents(line.item, line.unsent), (number, line)
-                each = {line.item: 1} | PARTS.get(line.item, {})
-                sold.update({it: n * (line.sent + line.unsent) for it, n in each.items()})
-        # The parts of a deleted bundle stay sold.
-        unknown = self.deleted | ({"day"} if "set" in self.deleted else set())
-        for item, stock in self.client.stock(TOTALS.keys() - unknown).items():
+                assert order.is_for_staff or not contents(line.item, line.unsent), (number, line)
+                sold += with_parts(line.item, line.sent + line.unsent)
+        for item, stock in self.client.stock(TOTALS.keys() - self.deleted).items():
             assert stock.sold == sold[item], item
             if item in NEVER_SHIP:
                 assert stock.shipped == 0, item
             else:
-                assert stock.total - stock.shipped - (stock.allowance or 0) == self.shelf[item], (
-                    item
-                )
+                on_shelf = stock.total - stock.shipped - (stock.allowance or 0)
+                assert on_shelf == self.shelf[item], item
 
 
 def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, tmp_path, caplog):
@@ -465,15 +524,13 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, t
                 history.run()
                 history.check()
             assert not failures_in(caplog)
-    assert len(+done) == 27, done
+    assert len(+done) == 33, done
 
 
 def test_refunds_survive_discounts_and_lost_prices(binary, tmp_path):
     with dev_node(binary) as url:
         history = History(url, tmp_path, 0, Counter())
-        rig, client = history.rig, history.client
-        client.put_item("promo", {"total": 5000, "ships": False})
-        history.set_price("promo", -500)
+        rig = history.rig
 
         def buy(key, **units):
             lines = [{"item": item, "quantity": count} for item, count in units.items()]
@@ -487,10 +544,10 @@ def test_refunds_survive_discounts_and_lost_prices(binary, tmp_path):
             return rig.net_cents(order.reference)
 
         order = buy("discount", coat=1, promo=1)
-        rig.submit(returns.cancel, "cancel", "discount")
+        rig.submit(returns.take_back, "cancel", "discount")
         assert balance(order) == 0
 
         order = buy("price", coat=1, scarf=1)
-        client.delete_item("coat", erase_sales=True)
         rig.shop.db.run("DELETE FROM prices WHERE item = 'coat'")
-        wait_until("the coat is refunded", lambda: balance(order) == 700)
+        rig.submit(changes.begin, "less", "price", returns=[{"item": "coat", "quantity": 1}])
+        assert balance(order) == 700

@@ -66,6 +66,9 @@ class Shop(Rig):
     def available(self, item):
         return self.client.availability(item, linearizable=True)["available"]
 
+    def note_texts(self):
+        return self.shop.db.column("SELECT text FROM notes")
+
     def packed(self):
         jobs.pack(self.shop)
         parcels = packing.parcels(self.shop)
@@ -167,12 +170,13 @@ def test_review_waits_for_a_change_without_an_answer(shop, shop_node):
 
 def test_basket_that_raises_stops_no_other_purchase(shop, caplog):
     broken = {"buyer": "bob", "lines": [{"item": "mug", "quantity": "2"}]}
-    purchases.insert(shop.shop, "broken", broken, {"mug": 1200}, pay_within_ms=None)
+    purchases.insert(shop.shop, "broken", broken, {"mug": 1200})
     shop.begin("ann", mug=1)
     shop.provider.pay("ann")
     shop.settle()
     assert shop.state("purchases", "ann") == "sold"
     assert failures_in(caplog) == ["broken has failed; the next run tries again"]
+    assert shop.notes() == [("settle", "broken")]
 
 
 @pytest.mark.parametrize(
@@ -258,9 +262,11 @@ def test_order_that_raises_stops_no_other_parcel_or_refund(shop):
     ):
         shop.settle()
         assert shop.packed() == [("mug", 2)]
+    assert sorted(shop.notes()) == [("pack", first.id), ("settle", "ann")]
     assert (shop.net_cents("ann"), shop.net_cents("bob")) == (2400, 2400)
     shop.settle()
     assert (shop.net_cents("ann"), shop.packed()) == (1200, [("mug", 2), ("mug", 1)])
+    assert not shop.notes()
 
 
 @pytest.mark.parametrize("reference", [None, "same"])
@@ -303,13 +309,14 @@ def test_lamp_becomes_an_order_after_a_pause_and_a_voided_key(shop):
     assert isinstance(shop.client.confirm(hold.id, key="by-hand"), Done)
     shop.client.pause_item("lamp")
     assert jobs.on_payment(shop.shop, "bob").reason == "item-paused"
-    assert shop.notes() == [("check", "bob")]
+    shop.settle()
+    assert shop.notes() == [("settle", "bob")] and "paused" in shop.note_texts()[0]
     void = {"order": True, "buyer": "bob"}
     shop.client.request("POST", "/v1/receipts/bob%2Forder-1/void", void)
     shop.client.resume_item("lamp")
     assert isinstance(jobs.on_payment(shop.shop, "bob"), Pending)
     shop.settle()
-    assert (shop.packed(), shop.net_cents("bob")) == ([("lamp", 1)], 4500)
+    assert (shop.packed(), shop.net_cents("bob"), shop.notes()) == ([("lamp", 1)], 4500, [])
 
 
 def test_callback_buys_no_second_lamp_after_the_item_is_made_anew(shop):
@@ -413,14 +420,14 @@ def test_cancellation_refuses_the_key_of_another_request(shop):
         shop.buy(key, mug=2)
     changes.begin(shop.shop, "less", "bob", returns=[ONE_MUG])
     for _ in range(2):
-        assert isinstance(returns.cancel(shop.shop, "stop", "ann"), Done)
+        assert isinstance(returns.take_back(shop.shop, "stop", "ann"), Done)
     for key in "stop", "less":
         with pytest.raises(ValueError, match="another request"):
-            returns.cancel(shop.shop, key, "bob")
+            returns.take_back(shop.shop, key, "bob")
     assert shop.packed() == [("mug", 1)]
 
 
-def test_staff_learns_of_each_order_with_a_deleted_ticket(shop):
+def test_staff_learns_of_an_order_with_a_deleted_ticket(shop):
     shop.client.put_item("show", {"total": 9, "ships": False})
     prices.set_price(shop.shop, "show", 500)
     shop.buy("ann", show=2)
@@ -428,6 +435,7 @@ def test_staff_learns_of_each_order_with_a_deleted_ticket(shop):
     shop.settle()
     shop.client.delete_item("show", erase_sales=True)
     wait_until("it is erased", lambda: purchases.read_order(shop.shop, "ann").missing_lines)
-    purchases.report_deleted_item(shop.shop, "show")
+    for key in "ann", "bob":
+        purchases.request_review(shop.shop, key)
     shop.settle()
     assert (shop.notes(), shop.net_cents("ann")) == ([("check", "ann")], 1000)

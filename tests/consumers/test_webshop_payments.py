@@ -7,7 +7,7 @@ import random
 from unittest.mock import Mock, patch
 
 import pytest
-from holdfast import Client, Done, NotSold, Refused
+from holdfast import Client, Done, HoldfastError, NotSold, Refused
 from servers import dev_node, wait_until
 from shop_rig import Rig
 from test_webshop import ONE_MUG, killed_at_each_step, shop
@@ -24,17 +24,12 @@ def offer_voucher(shop, cents):
     prices.set_price(shop.shop, "voucher", -cents)
 
 
-def pass_on(shop, key, giver, item="mug"):
+def pass_on(shop, key, giver, units=1):
+    """Passes a mug on, as the staff would with another tool. Returns the receiver's order."""
     lines = purchases.read_order(shop.shop, giver).lines
-    given = {"hold": next(it.id for it in lines if it.item == item and it.sold), "quantity": 1}
-    gift = shop.client.place_order(
-        [{"item": item}], key=key, buyer=key, returns=given, confirm=True
-    )
-    selling.book_exchange(shop.shop, key, gift.hold, giver)
-
-
-def note_texts(shop):
-    return shop.shop.db.column("SELECT text FROM notes")
+    given = {"hold": next(it.id for it in lines if it.item == "mug" and it.sold), "quantity": 1}
+    wish = [{"item": "mug", "quantity": units}]
+    return shop.client.place_order(wish, key=key, buyer=key, returns=given, confirm=True).hold
 
 
 def add(shop, key, *lines, returns=()):
@@ -179,15 +174,27 @@ def test_two_changes_keep_their_own_prices_through_a_crash(shop):
     assert not shop.has_work() and not shop.notes()
 
 
-def test_deleted_item_is_refunded_at_the_price_of_its_unshipped_line(shop):
+def test_order_with_a_deleted_item_is_noted_and_neither_packed_nor_changed(shop):
     shop.buy("ann", mug=1)
     assert shop.packed() == [("mug", 1)]
-    prices.set_price(shop.shop, "mug", 9000)
     add(shop, "more", ONE_MUG, ONE_CAP)
-    shop.client.delete_item("mug", erase_sales=True)
-    wait_until("the cap is packed", lambda: shop.packed() == [("mug", 1), ("cap", 1)])
     shop.settle()
-    assert shop.net_cents("ann", "more") == 1900
+    with pytest.raises(HoldfastError, match="choice-required"):
+        shop.client.delete_item("mug")
+    shop.client.delete_item("mug", erase_sales=True)
+    wait_until("it is erased", lambda: purchases.read_order(shop.shop, "ann").missing_lines)
+    assert (shop.packed(), shop.notes()) == ([("mug", 1)], [("check", "ann")])
+    assert "deleted" in returns.take_back(shop.shop, "back", "ann").detail
+    shop.settle()
+    assert (shop.net_cents("ann", "more"), shop.available("cap")) == (3100, 8)
+
+
+def test_deletion_between_the_shipment_and_its_parcel_is_noted(shop):
+    order = shop.buy("ann", mug=1, cap=1)
+    packing.ship(shop.shop, order)
+    shop.client.delete_item("mug")
+    wait_until("it is erased", lambda: purchases.read_order(shop.shop, "ann").missing_lines)
+    assert (shop.packed(), shop.notes()) == ([], [("check", order.id)])
 
 
 def test_units_that_nobody_has_paid_for_are_not_packed(shop):
@@ -196,28 +203,19 @@ def test_units_that_nobody_has_paid_for_are_not_packed(shop):
     foreign = shop.client.place_order([ONE_CAP], key="foreign", buyer="bob")
     shop.client.confirm(foreign.hold.id, key="by-hand")
     assert shop.packed() == [] and len(list(shop.client.orders_to_ship())) == 2
+    assert sorted(shop.notes()) == [("check", "ann"), ("pack", foreign.hold.id)]
 
 
-def test_chargeback_stops_the_units_that_the_buyer_has_passed_on(shop):
-    shop.buy("ann", mug=1)
-    pass_on(shop, "dee", "ann")
-    shop.provider.refund("ann")
-    assert shop.packed() == []
-    returns.take_back(shop.shop, "back", "dee")
+@pytest.mark.parametrize("units", [1, 5])
+def test_receiver_of_an_exchange_is_left_to_the_staff(shop, units):
+    shop.buy("ann", mug=2)
+    gift = pass_on(shop, "dee", "ann", units)
+    assert (shop.packed(), shop.notes()) == ([("mug", 1)], [("pack", gift.id)])
+    with pytest.raises(LookupError):
+        returns.take_back(shop.shop, "back", "dee")
+    returns.take_back(shop.shop, "back", "ann", after_shipment=True)
     shop.settle()
-    assert shop.provider.paid_out_cents("dee") == 0
-    shop.provider.pay("ann")
-    shop.settle()
-    shop.settle()
-    assert (shop.net_cents("ann"), shop.provider.paid_out_cents("dee")) == (1200, 1200)
-
-
-def test_exchange_for_more_units_gets_only_the_money_of_the_given_ones(shop):
-    given = {"hold": shop.buy("ann", mug=2).lines[0].id, "quantity": 1}
-    lines = [{"item": "mug", "quantity": 5}]
-    gift = shop.client.place_order(lines, key="dee", buyer="dee", returns=given, confirm=True)
-    selling.book_exchange(shop.shop, "dee", gift.hold, "ann")
-    assert (shop.packed(), shop.notes()) == ([("mug", 1)], [("unpaid", "dee")])
+    assert (shop.net_cents("ann"), shop.provider.paid_out_cents("dee")) == (1200, 0)
 
 
 def test_job_does_not_ask_about_purchases_that_have_ended(shop):
@@ -249,7 +247,7 @@ def test_money_for_a_sold_out_purchase_goes_back_without_a_callback(killed_at_ea
 
 def test_shop_refuses_to_start_on_a_cluster_that_cannot_pack(binary, tmp_path):
     by_item = dev_node(binary, "--set=cluster.homes=item")
-    with by_item as url, pytest.raises(RuntimeError, match="(?s)cluster init.*regroup"):
+    with by_item as url, pytest.raises(HoldfastError, match="holdfast regroup"):
         Rig(lambda: Client(url), tmp_path / "shop")
     assert not (tmp_path / "shop/shop.db").exists()
 
@@ -267,42 +265,29 @@ def test_shop_works_on_one_shard_without_the_flag(binary, tmp_path):
         rig.close()
 
 
-@pytest.mark.parametrize("is_cancelled", [True, False])
-def test_exchange_passes_on_discounted_goods_and_pays_no_discount_out(shop, is_cancelled):
-    offer_voucher(shop, 1000)
-    shop.buy("ann", mug=1, voucher=1)
-    pass_on(shop, "dee", "ann")
-    if is_cancelled:
-        returns.cancel(shop.shop, "back", "dee")
-    shop.settle()
-    expected = (200, []) if is_cancelled else (0, [("mug", 1)])
-    assert (shop.provider.paid_out_cents("dee"), shop.packed()) == expected
-    with pytest.raises(ValueError, match="discount"):
-        pass_on(shop, "eve", "ann", "voucher")
-
-
 @pytest.mark.parametrize("seed", range(12))
-def test_giver_and_receivers_pay_for_what_they_keep_less_the_discounts(shop, seed):
-    dice, mugs, vouchers = random.Random(seed), {"ann": 4}, seed % 2
+def test_giver_pays_for_the_units_kept_and_passed_on_less_the_discount(shop, seed):
+    dice, mugs, passed_on, vouchers = random.Random(seed), 4, 0, seed % 2
     offer_voucher(shop, 2000)
     shop.buy("ann", mug=4, **({"voucher": 1} if vouchers else {}))
-    while any(mugs.values()):
-        owner = dice.choice([key for key, units in mugs.items() if units])
-        key, step = f"k{dice.random()}", dice.choice(["pass on", "cancel", "discount"])
+    while mugs:
+        key = f"k{dice.random()}"
+        step = dice.choice(["pass on", "cancel", "cancel all", "discount"])
         if step == "pass on":
-            pass_on(shop, key, owner)
-            mugs[owner] -= 1
-            mugs[key] = 1
+            pass_on(shop, key, "ann")
+            mugs, passed_on = mugs - 1, passed_on + 1
         elif step == "cancel":
-            changes.begin(shop.shop, key, owner, returns=[ONE_MUG])
-            mugs[owner] -= 1
+            changes.begin(shop.shop, key, "ann", returns=[ONE_MUG])
+            mugs -= 1
+        elif step == "cancel all":
+            returns.take_back(shop.shop, key, "ann")
+            mugs = 0
         elif not vouchers:
             changes.begin(shop.shop, key, "ann", added=[{"item": "voucher"}])
             vouchers = 1
         shop.settle()
-        kept_cents = sum(map(shop.net_cents, mugs))
-        assert kept_cents >= max(1200 * sum(mugs.values()) - 2000 * vouchers, 0)
-    assert (kept_cents, shop.notes()) == (0, [])
+        assert shop.net_cents("ann") == max(1200 * (mugs + passed_on) - 2000 * vouchers, 0)
+    assert shop.notes() == []
 
 
 def test_debt_has_one_note_with_its_present_amount(shop):
@@ -310,9 +295,9 @@ def test_debt_has_one_note_with_its_present_amount(shop):
     for cents in 1000, 300:
         shop.provider.set_chargeback("ann", cents)
         shop.settle()
-        [note] = note_texts(shop)
+        [note] = shop.note_texts()
         assert f"owes {cents} cents" in note and "cannot collect" in note
-    returns.cancel(shop.shop, "back", "ann")
+    returns.take_back(shop.shop, "back", "ann")
     shop.settle()
     assert (shop.notes(), shop.net_cents("ann")) == ([], 0)
 
@@ -327,9 +312,9 @@ def test_unpaid_orders_are_noted_and_keep_their_units_until_they_are_returned(sh
     shop.settle()
     assert [it.short for it in shop.client.orders_to_ship()] == [0, 1, 1]
     assert (shop.packed(), sorted(shop.notes())) == ([], [("unpaid", "ann"), ("unpaid", "bob")])
-    assert all("keeps its units" in text for text in note_texts(shop))
+    assert all("keeps its units" in text for text in shop.note_texts())
     for key in "ann", "bob":
-        returns.cancel(shop.shop, f"{key}-back", key)
+        returns.take_back(shop.shop, f"{key}-back", key)
     shop.settle()
     assert (shop.packed(), shop.notes()) == ([("mug", 1)], [])
 

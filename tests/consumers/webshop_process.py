@@ -41,7 +41,7 @@ def serve(shop: Shop, provider: StandInProvider, number: int) -> None:
     settle_until(lambda: provider.paid_out_cents(key) > 0 and not changes.open_keys(shop))
     if number % 3 == 0:
         returns.take_back(shop, f"back-{number}", key)
-        settle_until(lambda: not returns.open_keys(shop))
+        settle_until(lambda: not changes.open_keys(shop))
     jobs.pack(shop)
 
 
