@@ -3,6 +3,9 @@
 /** A node that takes longer counts as unreachable. The API's own deadline is 2 s. */
 const TIMEOUT_MS = 4000;
 
+/** Counts the page's calls, so that a view can tell what a read has cost. */
+export let callsSent = 0;
+
 /** A failed call. `status` is 0 if no response arrived. */
 export class ReadError extends Error {
   /** @param {number} status @param {string} message */
@@ -38,20 +41,22 @@ export const itemPath = (item, tail = "") => `v1/items/${encodeURIComponent(item
 /**
  * @template T
  * @param {string} path Relative to the page, so that a proxy may serve the node under a prefix.
- * @param {Record<string, string>} parameters Empty values are left out.
+ * @param {Record<string, string | string[]>} parameters Empty values are left out.
  * @returns {Promise<T | ReadError>}
  */
 export const read = (path, parameters = {}) => send("GET", path, parameters);
 
 /**
  * @template T
- * @param {"GET" | "POST"} method @param {string} path @param {Record<string, string>} parameters
+ * @param {"GET" | "POST"} method @param {string} path
+ * @param {Record<string, string | string[]>} parameters
  * @returns {Promise<T | ReadError>}
  */
 export async function send(method, path, parameters = {}) {
+  callsSent += 1;
   const query = Object.entries(parameters)
-    .filter(([, value]) => value)
-    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .flatMap(([name, values]) => [values].flat().filter(Boolean)
+      .map((value) => `${name}=${encodeURIComponent(value)}`))
     .join("&");
   const headers = new Headers();
   if (credential("token")) headers.set("Authorization", `Bearer ${credential("token")}`);

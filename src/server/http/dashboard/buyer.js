@@ -1,7 +1,7 @@
 // The buyer view: finds holds and orders, as their leaders have them.
 import { ReadError, read } from "./api.js";
-import { byId, plural } from "./dom.js";
-import { SearchView, isHoldId, readHold, typed } from "./search.js";
+import { address, byId, field, plural } from "./dom.js";
+import { NOTHING_ASKED, SearchView, isHoldId, readHold, typed } from "./search.js";
 
 /**
  * @typedef {import("./hold.js").Hold} Hold
@@ -18,18 +18,32 @@ const RECEIPTS = {
   voided: "The shop gave this key up. It made no hold and never will.",
 };
 
+/** The fields of the search by key, each by its name in the address. */
+const KEY_FIELDS = { key: "key", item: "key-item", buyer: "key-buyer", region: "region" };
+
 export class BuyerView extends SearchView {
   constructor() {
-    super("buyer", "who", findHolds);
-    byId("by-key").onsubmit = (event) => {
-      event.preventDefault();
-      void this.search(findByKey);
-    };
+    super("buyer", findHolds);
+    this.searchOn("by-buyer", () => address("buyer", typed("who")));
+    this.searchOn("by-key", () => {
+      const options = Object.entries(KEY_FIELDS).map(([name, id]) => [name, typed(id)]);
+      return address("buyer", "", Object.fromEntries(options));
+    });
+  }
+
+  /** @param {string} subject @param {import("./place.js").ViewOptions} options */
+  open(subject, options) {
+    field("who").value = subject;
+    for (const [name, id] of Object.entries(KEY_FIELDS)) field(id).value = options[name] ?? "";
+    if (options.key) byId("key-search").setAttribute("open", "");
+    super.open(subject, options);
   }
 }
 
 /** @type {import("./search.js").Finder} */
-async function findHolds(subject, isWanted) {
+async function findHolds(subject, options, isWanted) {
+  if (options.key) return findByKey(options);
+  if (!subject) return NOTHING_ASKED;
   const isId = isHoldId(subject);
   if (isId) {
     const hold = await readHold(subject);
@@ -58,9 +72,8 @@ async function findHolds(subject, isWanted) {
   return { holds: whole, remark: holds.length ? remark : `${none} ${FORGOTTEN}` };
 }
 
-/** @returns {Promise<Findings | ReadError>} */
-async function findByKey() {
-  const [item, buyer, key, region] = ["key-item", "key-buyer", "key", "region"].map(typed);
+/** @param {import("./place.js").ViewOptions} options @returns {Promise<Findings | ReadError>} */
+async function findByKey({ key = "", item = "", buyer = "", region = "" }) {
   if (!item && !buyer) return { holds: [], remark: "Enter the item, or the buyer of an order." };
   const scope = { item, buyer, region, order: item ? "" : "true" };
   /** @type {{state: string, hold?: Hold} | ReadError} */

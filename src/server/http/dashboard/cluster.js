@@ -18,6 +18,8 @@ export class ClusterWatch {
   cluster;
   /** @type {Verdict | undefined} */
   verdict;
+  /** @type {ReadError | undefined} Set if the last read failed, so that `cluster` is old. */
+  failure;
   /** Whether the token is a tenant's, which may not see the cluster. */
   isForbidden = false;
   /** @type {import("./chart.js").Outage[]} */
@@ -34,6 +36,7 @@ export class ClusterWatch {
     }
     /** @type {Cluster | ReadError} */
     const cluster = await read("admin/v1/cluster");
+    this.failure = cluster instanceof ReadError ? cluster : undefined;
     if (cluster instanceof ReadError) {
       this.isForbidden = cluster.status === 403;
       this.verdict = this.isForbidden ? await readiness() : unknownState(cluster);

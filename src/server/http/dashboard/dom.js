@@ -20,15 +20,21 @@ export function el(selector, ...children) {
 
 /**
  * Sets an element's children. Keeps unchanged nodes, so that selections and screen readers keep
- * their place.
+ * their place. An element with a `data-key` never turns into one with another key.
  * @param {HTMLElement} parent
  * @param {(Node | string)[]} children
  */
 export function fill(parent, children) {
+  const keys = new Set(children.map(keyOf));
+  for (const old of [...parent.childNodes]) {
+    if (keyOf(old) && !keys.has(keyOf(old))) old.remove();
+  }
   children.forEach((child, index) => {
     const [old, next] = [parent.childNodes[index], child instanceof Node ? child : new Text(child)];
     if (!old) {
       parent.append(next);
+    } else if (keyOf(old) !== keyOf(next)) {
+      old.before(next);
     } else if (old instanceof HTMLElement && next instanceof HTMLElement
         && old.tagName === next.tagName) {
       for (const name of new Set([...old.getAttributeNames(), ...next.getAttributeNames()])) {
@@ -47,22 +53,32 @@ export function fill(parent, children) {
   while (parent.childNodes.length > children.length) parent.lastChild?.remove();
 }
 
+/** @param {Node | string} node */
+const keyOf = (node) => node instanceof HTMLElement ? node.dataset.key : undefined;
+
 /** @param {string} id @param {...(Node | string)} children */
 export const show = (id, ...children) => fill(byId(id), children);
 
 /** Isolates a user's text, which may run from right to left. @param {string} text */
 export const verbatim = (text) => el("bdi", text);
 
-/** @param {string} view @param {string} subject */
-export const address = (view, subject) => `#${view}/${encodeURIComponent(subject)}`;
+/**
+ * @param {string} view @param {string} subject
+ * @param {Record<string, string>} options Empty values are left out.
+ */
+export function address(view, subject, options = {}) {
+  const query = new URLSearchParams(Object.entries(options).filter(([, value]) => value));
+  return `#${view}/${encodeURIComponent(subject)}${query.size ? `?${query}` : ""}`;
+}
 
 /**
  * Links to a view of this page.
  * @param {string} view @param {string} subject @param {Node | string} label
+ * @param {Record<string, string>} [options]
  */
-export function linkTo(view, subject, label = verbatim(subject)) {
+export function linkTo(view, subject, label = verbatim(subject), options) {
   const link = el("a", label);
-  link.setAttribute("href", address(view, subject));
+  link.setAttribute("href", address(view, subject, options));
   return link;
 }
 

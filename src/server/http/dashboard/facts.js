@@ -1,11 +1,11 @@
-// The cards on an item's page: shelf, waiting list, draw, parts, rules, buckets and adjustments.
+// The cards on an item's page: shelf, waiting list, draw, parts, rules and adjustments.
 import { clock, count, duration, el, factList, linkTo, plural, table, verbatim } from "./dom.js";
 import { admittedShare, shortfall } from "./stock.js";
 
 /**
  * @typedef {import("./stock.js").Stock} Stock
- * @typedef {{item: string, state: string, paused_reason?: string, created_at: string,
- *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
+ * @typedef {{item: string, revision: number, state: string, paused_reason?: string,
+ *   created_at: string, limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
  *   regions: Record<string, {quota: number, floor?: number}>, layout: {buckets: unknown[]},
  *   collapsed?: boolean, limit_period_ms?: number, limit_per_region?: boolean,
@@ -13,17 +13,15 @@ import { admittedShare, shortfall } from "./stock.js";
  *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
  * @typedef {{sold: number, held: number, available: number}} Units
- * @typedef {{regions: Record<string, Units>, buckets: (Units & {id: number, shard: number,
- *   region: string, in_transit_out: number})[], in_transit: number}} Spread
  * @typedef {{at: string, reason: string, region?: string, delta?: number, set_total?: number,
  *   on_hand?: number, allowance?: number}} Adjustment
  */
 
 /** @param {string} title @param {...HTMLElement} content */
-const card = (title, ...content) => el("div.card", el("h2", title), ...content);
+export const card = (title, ...content) => el("div.card", el("h2", title), ...content);
 
 /** @param {number | undefined} value */
-const optional = (value) => value !== undefined && count(value);
+export const optional = (value) => value !== undefined && count(value);
 
 /** @param {Stock} stock @param {Definition} definition @param {Draw | undefined} draw */
 export function factCards(stock, definition, draw) {
@@ -87,42 +85,6 @@ function rulesCard({ on_request, on_hand, shipped }, definition) {
     ...notes,
   ]));
 }
-
-/** @param {Units} units */
-const cells = ({ sold, held, available }) => [sold, held, available].map(count);
-
-/** Has no sums by region, because bucket 0 sells for all regions. @param {Spread} spread */
-export function collapsedCard({ buckets, in_transit }) {
-  const away = buckets.reduce((sum, { id, available }) => sum + (id ? available : 0), in_transit);
-  const rows = buckets.map((bucket) => [`${bucket.id}, on shard ${bucket.shard}`,
-    bucket.id ? "dormant" : el("b", "home"), ...cells(bucket),
-    optional(bucket.in_transit_out || undefined)]);
-  const heads = ["Bucket", "State", "#Sold", "#Held", "#Available", "#Leaving"];
-  const note = away ? `On the way home: ${plural(away, "free unit")}.` : "All free stock is home.";
-  return card("Collapsed to one bucket", el("p", `Bucket 0 takes all new holds. ${note}`),
-    table(heads, /** @type {Cell[][]} */ (rows)));
-}
-
-/** @param {Spread} spread @param {Definition} definition */
-export function spreadCard({ regions, buckets }, definition) {
-  const rows = Object.entries(regions).flatMap(([name, units]) => {
-    const own = buckets.filter(({ region }) => region === name);
-    const { quota = 0, floor = 0 } = definition.regions[name] ?? {};
-    const unfilled = floor - units.sold - units.held - units.available;
-    const plan = [count(quota), optional(floor || undefined),
-      unfilled > 0 && el("b", count(unfilled))];
-    const parts = own.map((bucket) => [false, `${bucket.id}, on shard ${bucket.shard}`,
-      ...cells(bucket), optional(bucket.in_transit_out || undefined)]);
-    const [, place, , , , leaving] = own.length === 1 ? parts[0] : [];
-    const total = [el("b", verbatim(name)), place ?? "all", ...cells(units), leaving, ...plan];
-    return own.length === 1 ? [total] : [total, ...parts];
-  });
-  const heads = ["Region", "Bucket", "#Sold", "#Held", "#Available", "#Leaving", "#Quota", "#Floor",
-    "#Floor unfilled"];
-  return card("Regions and buckets", table(heads, /** @type {Cell[][]} */ (rows)));
-}
-
-/** @typedef {import("./dom.js").Cell} Cell */
 
 /** @param {Adjustment[]} adjustments */
 export function adjustmentsCard(adjustments) {

@@ -19,6 +19,10 @@ const NAMED_LINES_MAX = 3;
 /** @type {Record<string, "good" | "warn">} */
 const HOLD_TONES = { sold: "good", held: "warn", waiting: "warn" };
 
+/** @type {Record<string, string>} The states of an order. Its headline begins with the label. */
+export const STATE_LABELS =
+  { held: "Held", sold: "Sold", released: "Released", expired: "Expired", returned: "Returned" };
+
 /** @param {Hold} hold */
 export const withItsLines = (hold) => [hold, ...hold.lines ?? []];
 
@@ -87,7 +91,7 @@ const holdBadge = ({ state, replaced_by }) =>
 /** Says what a hold, with its lines, means for its buyer. @param {Hold} hold */
 function holdSentence(hold) {
   const [parts, deadline] = [partsOf(hold), clock(hold.expires_at)];
-  const [whole, noun] = hold.order ? ["order", "order"] : ["cart", "hold"];
+  const whole = hold.order ? "order" : "cart";
   // A bundle stands for its parts.
   const ordered = parts.filter((part) => part === hold || !part.included);
   // The quantity of a line that never ships may be cents, so the sentence counts only the line.
@@ -119,15 +123,19 @@ function holdSentence(hold) {
     const shipping = shipped === sold ? ", all shipped" : `, ${count(shipped)} shipped`;
     const kept = unsent.filter((part) => part.sold);
     const sent = shipped ? shipping + (kept.length ? "," : "") : "";
-    return `Sold${changes}: the buyer has ${beside(sold && share + sent, kept)}.`;
+    const owned = beside(sold && share + sent, kept);
+    return hold.order && hold.state === "returned"
+      ? `Returned${changes}, but the buyer still has ${owned}.`
+      : `Sold${changes}: the buyer has ${owned}.`;
   }
+  if (hold.order && hold.state === "sold") return emptiedSentence(hold);
   if (parts.some((part) => part.sold)) return "Returned, but some parts of a bundle stay sold.";
-  // An order stays sold when its lines come back one by one.
-  const state = hold.state === "sold" ? "returned" : hold.state;
+  const { state } = hold;
   if (withItsLines(hold).some((part) => part.replaced_by)) {
-    if (hold.order && state === "returned") return "Returned or exchanged: see each line.";
+    if (hold.order && state === "returned") return "Returned, with an exchange: see each line.";
+    if (hold.order) return `${STATE_LABELS[state]}: another order has replaced it.`;
     const verb = state === "returned" ? "Exchanged" : "Replaced";
-    return `${verb}: another ${noun} has taken its place.`;
+    return `${verb}: another hold has taken its place.`;
   }
   const hasOnlyWaited = hold.wait_ms && !hold.offered_at;
   /** @type {Record<string, string>} */
@@ -143,6 +151,19 @@ function holdSentence(hold) {
       : "Returned: the sale was undone.",
   };
   return sentences[state] ?? state;
+}
+
+/**
+ * Describes an order that stays sold because its lines came back one by one, in the words of
+ * `holdfast order list`.
+ * @param {Hold} order
+ */
+function emptiedSentence({ lines = [] }) {
+  if (lines.some((line) => line.sold)) return "Sold: the buyer has only some parts of a bundle.";
+  if (lines.every((line) => line.included || line.replaced_by)) {
+    return "Sold, then exchanged: other units have taken the place of each line.";
+  }
+  return "Sold, then emptied: the buyer has no units left.";
 }
 
 /** @param {Hold} hold */
@@ -183,8 +204,10 @@ export function holdCard(hold) {
     hold.order ? "#Returned" : "#Returned or not bought"];
   const number = hold.order && reference ? [verbatim(reference), " · "] : [];
   const waits = hold.short ? [" ", badge("warn", "must wait")] : [];
-  return el("li.card.hold", el("h3", ...number, holdSentence(hold), ...waits),
+  const element = el("li.card.hold", el("h3", ...number, holdSentence(hold), ...waits),
     ...predecessorLine(hold),
     ...withItsLines(hold).flatMap(successorLine), ...summaryLines(hold),
     el("p.counts", ...facts), table(heads, partsOf(hold).map(holdCells)));
+  element.dataset.key = id;
+  return element;
 }

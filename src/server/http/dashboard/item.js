@@ -1,9 +1,11 @@
 // The page of one item.
 import { ReadError, itemPath, read } from "./api.js";
 import { byId, el, show, verbatim } from "./dom.js";
-import { adjustmentsCard, collapsedCard, factCards, spreadCard } from "./facts.js";
+import { adjustmentsCard, factCards } from "./facts.js";
 import { MovementList } from "./movements.js";
 import { Pace } from "./pace.js";
+import { delayNotice, readDelayingParts } from "./parts.js";
+import { hasRegionsOrBuckets, readSpread, spreadCard } from "./regions.js";
 import { SeatMap } from "./seats.js";
 import { outlook, showTotals, soldShare, stateBadge, stockBar, unitsLeft } from "./stock.js";
 
@@ -48,14 +50,15 @@ export class ItemView {
   /** @param {number} lastMinute The units sold, from the history. */
   showRate(lastMinute) {
     this.#lastMinute = lastMinute;
-    if (this.#units) showTotals(this.#units, lastMinute);
+    if (this.#units) showTotals(this.#units, lastMinute, this.item);
   }
 
   /** @param {string} note */
   #clear(note) {
     show("item-state", note);
-    ["item-bar", "totals", "spread", "details"].forEach((id) => show(id));
-    byId("hall").hidden = byId("switch").hidden = byId("movements").hidden = true;
+    ["item-bar", "delays", "totals", "spread", "details"].forEach((id) => show(id));
+    byId("hall").hidden = byId("movements").hidden = true;
+    this.button.reset();
   }
 
   /** @returns {Promise<ReadError | undefined>} */
@@ -66,7 +69,7 @@ export class ItemView {
     byId("figures").hidden = isMissing;
     if (!isMissing) return failure;
     this.#map?.close();
-    this.#record = this.#map = undefined;
+    this.#record = this.#map = this.#units = undefined;
     this.#clear("There is no such item. It may have been deleted, or belong to another tenant.");
     return undefined;
   }
@@ -82,24 +85,26 @@ export class ItemView {
     const record = this.#record?.version === version ? this.#record : await this.#read(version);
     if (record instanceof ReadError) return record;
     const { definition, draw, adjustments } = this.#record = record;
-    /** @type {import("./facts.js").Spread | ReadError | false} */
-    const spread = definition.layout.buckets.length > 1
-      && await read(itemPath(this.item, "/availability"), { detail: "buckets" });
+    const [spread, delayingParts] = await Promise.all([
+      hasRegionsOrBuckets(definition) && readSpread(this.item),
+      readDelayingParts(stock, definition),
+    ]);
     if (spread instanceof ReadError) return spread;
+    if (delayingParts instanceof ReadError) return delayingParts;
     if (this.#isClosed) return undefined;
     const { sold, held } = stock;
     this.#pace.add({ at: Date.now(), sold, held });
     const next = outlook(stock, this.#pace, " · ") ?? "";
     show("item-state", stateBadge(stock), el("span.quiet", soldShare(stock), next));
     show("item-bar", ...stockBar(stock));
+    show("delays", ...delayingParts.map(delayNotice));
     show("scope", "This item");
     this.#units = { sold, held, available: unitsLeft(stock) };
-    showTotals(this.#units, this.#lastMinute);
-    const bucketsCard = definition.collapsed ? collapsedCard : spreadCard;
-    show("spread", ...(spread ? [bucketsCard(spread, definition)] : []));
+    showTotals(this.#units, this.#lastMinute, this.item);
+    show("spread", ...(spread ? [spreadCard(spread, definition)] : []));
     show("details", ...factCards(stock, definition, draw), adjustmentsCard(adjustments));
-    this.button.offer(definition);
-    this.movements.follow(stock, Boolean(spread));
+    this.button.offer(definition, delayingParts.length > 0);
+    this.movements.follow(stock, definition);
     byId("hall").hidden = !stock.named_units;
     if (!stock.named_units) return undefined;
     this.#map ??= new SeatMap(this.item);

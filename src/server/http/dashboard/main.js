@@ -3,31 +3,42 @@ import { ReadError, credential, read, signIn } from "./api.js";
 import { BuyerView } from "./buyer.js";
 import { clearCharts, countedOnce, drawCharts, sum } from "./chart.js";
 import { ClusterWatch } from "./cluster.js";
-import { byId, clock, el, field, show } from "./dom.js";
+import { address, byId, clock, el, field, show } from "./dom.js";
+import { listHeld } from "./held.js";
 import { ItemView } from "./item.js";
-import { MembersView } from "./members.js";
+import { MembersView, failureText } from "./members.js";
 import { findOrders, findOrdersToShip } from "./order.js";
 import { listOrders } from "./order_list.js";
 import { PauseButton } from "./pause.js";
+import { restoreScroll, trackScroll, wantedView } from "./place.js";
 import { SaleView } from "./sale.js";
-import { SearchView } from "./search.js";
+import { SearchView, typed } from "./search.js";
 
 const POLL_MS = 1000;
 /** The cluster view asks every node at every fifth poll. */
 const MEMBERS_EVERY = 5;
-const VIEWS = ["sale", "item", "orders", "order", "ship", "buyer", "cluster", "access"];
+const VIEWS = ["sale", "item", "orders", "order", "held", "ship", "buyer", "cluster", "access"];
 /** The views without a tab, and the view whose tab they share. @type {Record<string, string>} */
-const SHARED_TABS = { item: "sale", order: "orders" };
+const SHARED_TABS = { item: "sale", order: "orders", held: "orders" };
+/** The views whose address must name an item. */
+const ITEM_VIEWS = ["item", "held"];
 
 /** Ends the pause between two polls. */
 let wake = () => {};
 const clusterWatch = new ClusterWatch();
 const membersView = new MembersView();
 const saleView = new SaleView(() => wake());
-const orderView = new SearchView("order", "number", findOrders);
-const orderListView = new SearchView("orders", "orders-page", listOrders);
-const shipView = new SearchView("ship", "ship-cursor", findOrdersToShip);
-const buyerView = new BuyerView();
+/** @type {Record<string, SearchView | undefined>} */
+const searchViews = {
+  // New orders would push the others off the page while somebody reads them.
+  orders: new SearchView("orders", listOrders, { standsStill: true }),
+  order: new SearchView("order", findOrders),
+  held: new SearchView("held", listHeld),
+  ship: new SearchView("ship", findOrdersToShip),
+  buyer: new BuyerView(),
+};
+searchViews.orders?.searchOn("by-orders", () => location.hash);
+searchViews.order?.searchOn("by-order", () => address("order", typed("number")));
 const pauseButton = new PauseButton(() => wake());
 /** @type {ItemView | undefined} */
 let itemView;
@@ -40,22 +51,15 @@ let hasCaller = false;
 /** Set when the node refuses the credentials. Polling then stops. */
 let isLockedOut = false;
 
-/** Reads an address such as `#item/mug%2Fberlin`. */
-function wantedView() {
-  const [view, ...rest] = location.hash.slice(1).split("/");
-  try {
-    return { view, subject: decodeURIComponent(rest.join("/")) };
-  } catch {
-    return { view, subject: rest.join("/") }; // Typed by hand, with a bare %.
-  }
-}
-
-function showView() {
+/** @param {boolean} isNewAddress Opens the view even if only its options have changed. */
+function showView(isNewAddress) {
   const allowed = VIEWS.filter((view) =>
     isLockedOut ? view === "access" : view !== "cluster" || !clusterWatch.isForbidden);
   const wanted = wantedView();
-  const isValid = allowed.includes(wanted.view) && (wanted.view !== "item" || wanted.subject);
-  const { view, subject } = isValid ? wanted : { view: allowed[0], subject: "" };
+  const isValid = allowed.includes(wanted.view)
+    && (wanted.subject || !ITEM_VIEWS.includes(wanted.view));
+  const { view, subject, options } =
+    isValid ? wanted : { view: allowed[0], subject: "", options: {} };
   const tab = SHARED_TABS[view] ?? view;
   for (const other of VIEWS) {
     byId(other).hidden = other !== view;
@@ -66,11 +70,16 @@ function showView() {
   }
   byId("by-order").hidden = tab !== "orders";
   byId("history").hidden = !clusterWatch.events.length || !["sale", "cluster"].includes(view);
-  if (view !== current.view || subject !== current.subject) openView(view, subject);
+  if (isNewAddress || view !== current.view || subject !== current.subject) {
+    openView(view, subject, options);
+  }
 }
 
-/** @param {string} view @param {string} subject */
-function openView(view, subject) {
+/**
+ * @param {string} view @param {string} subject
+ * @param {import("./place.js").ViewOptions} options
+ */
+function openView(view, subject, options) {
   if (view !== "sale" || current.view !== "sale") {
     hasCharts = false;
     clearCharts();
@@ -78,6 +87,7 @@ function openView(view, subject) {
     scrollTo(0, 0);
   }
   const isFirst = !current.view;
+  searchViews[current.view]?.close();
   current = { view, subject };
   saleView.close();
   itemView?.close();
@@ -85,24 +95,25 @@ function openView(view, subject) {
   byId("item-head").hidden = !itemView;
   byId("figures").hidden = !itemView && view !== "sale";
   if (itemView && !isFirst) byId("item-name").focus();
-  if (view === "sale") saleView.open(subject);
-  if (view === "order") orderView.open(subject);
-  if (view === "orders") orderListView.open(subject);
-  if (view === "ship") shipView.open(subject);
-  if (view === "buyer") buyerView.open(subject);
+  if (view === "sale") saleView.open(subject, options);
+  if (view === "order") field("number").value = subject;
+  searchViews[view]?.open(subject, options);
   if (view === "cluster") void membersView.poll();
+  restoreScroll();
   wake();
 }
 
 /** @param {ReadError} failure @returns {import("./cluster.js").Verdict} */
-function verdictOf({ status, message }) {
+function verdictOf(failure) {
+  const { status, message } = failure;
   if (status === 401 && !credential("token")) {
     return { tone: "warn", headline: "This cluster needs a token.", detail: "" };
   }
   if (isLockedOut) return { tone: "bad", headline: "Access was refused.", detail: message };
   const hint = status === 0 ? " The other nodes may still be selling." : "";
   const headline = "The figures are not live.";
-  return { tone: "bad", interruption: "uncertain", headline, detail: message + hint };
+  const detail = failureText(failure, clusterWatch.cluster) + hint;
+  return { tone: "bad", interruption: "uncertain", headline, detail };
 }
 
 /** @param {ReadError | undefined} failure */
@@ -120,7 +131,7 @@ function showBanner(failure) {
   const { node, nodes = [] } = (isLockedOut ? undefined : clusterWatch.cluster) ?? {};
   show("chips", ...nodes.flatMap(({ id, answers, http_addr }) => {
     const [tone, state] = answers ? ["good", "up"] : ["bad", "down"];
-    if (!failure) return el(`li.badge.${tone}`, `Node ${id} ${state}`);
+    if (!failure && !clusterWatch.failure) return el(`li.badge.${tone}`, `Node ${id} ${state}`);
     const link = el("a", `Open node ${id}`);
     link.setAttribute("href", `//${http_addr}/${location.hash}`);
     return id === node ? [] : el("li.badge", link);
@@ -131,6 +142,7 @@ function showBanner(failure) {
 async function pollView() {
   if (itemView) return itemView.poll();
   if (current.view === "sale") return saleView.poll();
+  searchViews[current.view]?.follow();
   const answer = await read("v1/stock", { limit: "1" });
   return answer instanceof ReadError ? answer : undefined;
 }
@@ -154,12 +166,13 @@ async function pollOnce(tick) {
     isChartDue && pollCharts(), hasCaller || pollCaller()]);
   isLockedOut = failure?.status === 401 || failure?.status === 403;
   if (!failure) show("updated", `As of ${clock(Date.now())}`);
-  showView();
+  showView(false);
   showBanner(failure);
   if (isLockedOut) byId("token").focus();
   if (current.view !== "cluster") return;
-  if (isClusterDue) membersView.show(clusterWatch.cluster);
-  if (tick % MEMBERS_EVERY === 0) void membersView.poll();
+  const silence = failure?.status === 0 ? failure : undefined;
+  membersView.show(clusterWatch.cluster, silence ?? clusterWatch.failure);
+  if (tick % MEMBERS_EVERY === 0 || membersView.lacksReports) void membersView.poll();
 }
 
 /** Reads the caller's tenant and scopes. */
@@ -187,8 +200,9 @@ function startAccessView() {
   }
 }
 
-addEventListener("hashchange", showView);
-showView();
+addEventListener("hashchange", () => showView(true));
+trackScroll();
+showView(true);
 startAccessView();
 for (let tick = 0; !isLockedOut; tick += 1) {
   const pause = new Promise((resolve) => {

@@ -38,21 +38,36 @@ const orNone = (rows) => rows.length ? rows : [el("li", "None.")];
 export class MembersView {
   /** @type {Cluster[] | undefined} The other nodes' reports. */
   #others;
+  /** @type {ReadError | undefined} Set if those could not be read. */
+  #reportsFailure;
   /** @type {Cluster | undefined} */
   #own;
+  /** @type {ReadError | undefined} Set if `#own` is old. */
+  #failure;
+
+  /** Whether the other nodes' reports should be read again at once. */
+  get lacksReports() {
+    return Boolean(this.#reportsFailure) && !this.#failure;
+  }
 
   /** Reads the reports and the operations. The node asks every other node for these. */
   async poll() {
     void showOperations();
     /** @type {{views: Cluster[]} | ReadError} */
     const list = await read("admin/v1/cluster/views");
-    this.#others = list instanceof ReadError ? [] : list.views.slice(1);
-    this.show(list instanceof ReadError ? this.#own : list.views[0]);
+    this.#reportsFailure = list instanceof ReadError ? list : undefined;
+    this.#others = list instanceof ReadError ? [] : list.views;
+    this.show(this.#own ?? this.#others[0], this.#failure);
   }
 
-  /** @param {Cluster | undefined} own The view of the node that serves the page. */
-  show(own) {
+  /**
+   * @param {Cluster | undefined} own The last view of the node that serves the page.
+   * @param {ReadError | undefined} failure The cause, if that view is old.
+   */
+  show(own, failure) {
     this.#own = own;
+    this.#failure = failure;
+    if (own && failure) return showUnknownCluster(own, failure);
     if (!own || !this.#others) return;
     const up = own.nodes.filter(({ answers }) => answers).map(({ id }) => id);
     const others = this.#others.filter(({ node }) => node !== own.node && up.includes(node));
@@ -64,7 +79,9 @@ export class MembersView {
       tile("dt", "More may fail", count(own.failures_tolerated)),
       tile("dt", "Last backup", backup < Infinity ? `${duration(backup)} ago` : "None known"),
       tile("dt", "Schema version", count(own.schema.active)));
-    show("nodes", ...own.nodes.map((member) => nodeCard(member, views)));
+    const silence = this.#reportsFailure
+      ? `Node ${own.node} could not collect the reports.` : "It sent no report. Open its own page.";
+    show("nodes", ...own.nodes.map((member) => nodeCard(member, views, silence)));
     const heads = ["Shard", "State", "Leader", "Preferred", "Voters", "#Term", "#Applied",
       "#Quorum age", "#Checkpoint"];
     show("shards", table(heads, own.shards.map((shard) => shardCells(shard, views))));
@@ -77,6 +94,36 @@ export class MembersView {
     }
     show("troubles", ...orNone(troubles.map(troubleRow)));
   }
+}
+
+/**
+ * Says why a read has failed, and names the node if it does not answer.
+ * @param {ReadError} failure @param {Cluster | undefined} own The node's last view.
+ */
+export function failureText({ status, message }, own) {
+  if (status !== 0) return message;
+  const node = own ? `Node ${own.node}` : `The node at ${location.host}`;
+  return `${node}, which serves this page, does not answer.`;
+}
+
+/**
+ * Withdraws every state, because the page learns them all from the node whose read has failed.
+ * @param {Cluster} own @param {ReadError} failure
+ */
+function showUnknownCluster(own, failure) {
+  const cause = failureText(failure, own);
+  const labels = ["Nodes up", "More may fail", "Last backup"];
+  showTiles("summary", ...labels.map((label) => tile("dt", label, "Unknown")),
+    tile("dt", "Schema version", count(own.schema.active)));
+  show("nodes", ...own.nodes.map(({ id, http_addr, region }) => {
+    const isSilent = id === own.node && failure.status === 0;
+    const state = isSilent ? badge("bad", "No answer") : badge("plain", "Unknown");
+    return el("li.card", el("h3", `Node ${id} `, state),
+      el("p.quiet", `${http_addr} · region ${region}`),
+      el("p", id === own.node ? cause : `This page hears of it only through node ${own.node}.`));
+  }));
+  show("shards", el("p.empty", "Unknown."));
+  show("troubles", el("li", el("b", cause), " Open the page of another node."));
 }
 
 async function showOperations() {
@@ -101,8 +148,11 @@ function syncTime({ log_failed, oldest_unsynced_ms = 0, sync_p50_us, sync_p99_us
   return `${(sync_p50_us / 1000).toFixed(2)} ms, p99 ${(sync_p99_us / 1000).toFixed(1)} ms`;
 }
 
-/** @param {Member} member @param {Cluster[]} views This page's node comes first. */
-function nodeCard({ id, answers, leads, http_addr, region, clock_offset_ms }, views) {
+/**
+ * @param {Member} member @param {Cluster[]} views This page's node comes first.
+ * @param {string} silence Explains a missing report.
+ */
+function nodeCard({ id, answers, leads, http_addr, region, clock_offset_ms }, views, silence) {
   const [own, view] = [views[0], views.find(({ node }) => node === id)];
   const role = leads.length ? `Leads ${numbered("shard", leads)}` : "Leads no shard";
   const place = [view?.name, http_addr, `region ${region}`, id === own.node && "this page"];
@@ -112,7 +162,6 @@ function nodeCard({ id, answers, leads, http_addr, region, clock_offset_ms }, vi
   const { disk, memory_resident_bytes: memory, memory_limit_bytes: limit } = view ?? {};
   const free = disk && `${byteSize(disk.free_bytes)} of ${byteSize(disk.total_bytes)}`;
   const offset = answers && clock_offset_ms?.toLocaleString([], { signDisplay: "exceptZero" });
-  const silence = "It sent no report. Open its own page.";
   return el("li.card",
     el("h3", `Node ${id} `, answers ? badge("good", "Up") : badge("bad", "Down")),
     el("p.quiet", place.filter(Boolean).join(" · ")),

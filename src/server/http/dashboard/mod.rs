@@ -13,9 +13,10 @@ use super::state::HttpState;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.
-const MODULES: [&str; 19] = [
+const MODULES: [&str; 23] = [
     include_str!("dom.js"),
     include_str!("api.js"),
+    include_str!("place.js"),
     include_str!("pace.js"),
     include_str!("chart.js"),
     include_str!("stock.js"),
@@ -23,6 +24,8 @@ const MODULES: [&str; 19] = [
     include_str!("seats.js"),
     include_str!("pause.js"),
     include_str!("facts.js"),
+    include_str!("regions.js"),
+    include_str!("parts.js"),
     include_str!("movements.js"),
     include_str!("item.js"),
     include_str!("members.js"),
@@ -31,6 +34,7 @@ const MODULES: [&str; 19] = [
     include_str!("search.js"),
     include_str!("order.js"),
     include_str!("order_list.js"),
+    include_str!("held.js"),
     include_str!("buyer.js"),
     include_str!("main.js"),
 ];

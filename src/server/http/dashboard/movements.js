@@ -1,6 +1,7 @@
 // The movements on an item's page. The list has its own failures, so that the figures stay live.
 import { ReadError, itemPath, read } from "./api.js";
 import { byId, clock, count, el, linkTo, show, table, verbatim } from "./dom.js";
+import { keepState, keptState } from "./place.js";
 
 /**
  * @typedef {{at: string, cause: string, detail?: string, units?: number, reason?: string,
@@ -29,19 +30,20 @@ const CAUSE_LABELS = {
 
 export class MovementList {
   /** The cursors of the pages up to the one that is shown. */
-  #cursors = [""];
+  #cursors = keptState().movementCursors ?? [""];
   #older = "";
   #lastRead = { figures: "", at: 0 };
   #isReading = false;
   #isSpread = false;
+  #isBundle = false;
   #isClosed = false;
 
   /** @param {string} item */
   constructor(item) {
     this.item = item;
     this.#show([], "Loading…");
-    byId("newer").onclick = () => this.#cursors[1] && this.#open(this.#cursors.slice(0, -1));
-    byId("older").onclick = () => this.#older && this.#open([...this.#cursors, this.#older]);
+    byId("newer").onclick = () => this.#cursors[1] && this.#turn(this.#cursors.slice(0, -1));
+    byId("older").onclick = () => this.#older && this.#turn([...this.#cursors, this.#older]);
   }
 
   close() {
@@ -49,17 +51,26 @@ export class MovementList {
   }
 
   /**
-   * Keeps the newest page current. An older page stands still.
-   * @param {import("./stock.js").Stock} stock @param {boolean} isSpread
+   * Keeps the newest page current. An older page stands still once it is read.
+   * @param {import("./stock.js").Stock} stock
+   * @param {import("./facts.js").Definition} definition
    */
-  follow({ revision, sold, shipped }, isSpread) {
+  follow({ revision, sold, shipped }, { layout, includes }) {
     byId("movements").hidden = false;
-    this.#isSpread = isSpread;
+    this.#isSpread = layout.buckets.length > 1;
+    this.#isBundle = Boolean(includes?.length);
     const [figures, at] = [`${revision} ${sold} ${shipped}`, Date.now()];
     const pause = figures === this.#lastRead.figures ? UNCHANGED_REREAD_MS : REREAD_MS;
-    if (this.#cursors[1] || this.#isReading || at < this.#lastRead.at + pause) return;
+    const standsStill = this.#cursors[1] && this.#lastRead.figures;
+    if (standsStill || this.#isReading || at < this.#lastRead.at + pause) return;
     this.#lastRead = { figures, at };
-    void this.#open([""]);
+    void this.#open(this.#cursors);
+  }
+
+  /** @param {string[]} cursors */
+  #turn(cursors) {
+    keepState({ movementCursors: cursors });
+    void this.#open(cursors);
   }
 
   /** @param {string[]} cursors */
@@ -77,8 +88,10 @@ export class MovementList {
 
   /** @param {Movement[]} movements @param {string} note */
   #show(movements, note) {
-    const heads = ["Time", "Cause", "Order or reason", "Bucket", "#Units", "#On hand", "#Available",
-      "#Held", "#Sold"];
+    // A movement has the figures of its own bucket, without regard to other regions or to parts.
+    const free = this.#isBundle ? "#Own limit left" : this.#isSpread ? "#Free" : "#Available";
+    const heads =
+      ["Time", "Cause", "Order or reason", "Bucket", "#Units", "#On hand", free, "#Held", "#Sold"];
     const rows = movements.map((movement) => movementCells(movement, this.#isSpread));
     show("moves", ...(rows.length ? [table(heads, rows)] : []));
     show("moves-note", note);

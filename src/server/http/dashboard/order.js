@@ -1,7 +1,7 @@
 // Finds the orders with a number, one by its id or that of a line, and the orders to ship.
 import { ReadError, read } from "./api.js";
-import { linkTo, plural, show } from "./dom.js";
-import { isHoldId, readHold } from "./search.js";
+import { linkTo, plural } from "./dom.js";
+import { NOTHING_ASKED, isHoldId, readHold } from "./search.js";
 
 /**
  * @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string, omits_old_sales?: boolean,
@@ -14,6 +14,7 @@ const NO_ORDER = "No order has this number or id. Upper and lower case differ. O
 
 /** @type {import("./search.js").Finder} */
 export async function findOrders(subject) {
+  if (!subject) return NOTHING_ASKED;
   if (isHoldId(subject)) {
     const found = await findOrderById(subject);
     if (!(found instanceof ReadError) || found.status !== 404) return found;
@@ -30,21 +31,22 @@ export async function findOrders(subject) {
   return { holds: [...current, ...replaced], remark: page.orders.length ? remark : NO_ORDER };
 }
 
-/** Reads one page, and shows the links to other pages. @type {import("./search.js").Finder} */
-export async function findOrdersToShip(cursor, isWanted) {
-  const first = cursor ? [linkTo("ship", "", "First page")] : [];
-  show("ship-pages", ...first);
+/** Reads one page. @type {import("./search.js").Finder} */
+export async function findOrdersToShip(cursor) {
   /** @type {OrderPage | ReadError} */
   const page = await read("v1/orders", { unshipped: "true", limit: String(ORDERS_SHOWN), cursor });
   if (page instanceof ReadError) return page;
   const { orders, next_cursor: next, single_holds } = page;
-  if (next && isWanted()) show("ship-pages", linkTo("ship", next, "Next page"), ...first);
+  const pages = [
+    next ? linkTo("ship", next, "Next page") : [],
+    cursor ? linkTo("ship", "", "First page") : [],
+  ].flat();
   const found = plural(orders.length, cursor ? "further order" : "order");
   const sentences = [
     `${found} to ship${next ? " on this page" : ""}.`,
     single_holds && `Also to ship, and not listed: ${plural(single_holds, "paid single hold")}.`,
   ];
-  return { holds: orders, remark: sentences.filter(Boolean).join(" ") };
+  return { holds: orders, remark: sentences.filter(Boolean).join(" "), pages };
 }
 
 /** @param {string} id */

@@ -1,7 +1,8 @@
 // The sale view: totals over all items, and one page of the catalogue.
 import { ReadError, read } from "./api.js";
-import { byId, count, duration, el, field, linkTo, plural, show } from "./dom.js";
+import { address, byId, count, duration, el, field, linkTo, plural, show } from "./dom.js";
 import { Pace } from "./pace.js";
+import { replaceAddress } from "./place.js";
 import { interruptionBadge, outlook, showTotals, soldShare } from "./stock.js";
 import { stateBadge, stockBar } from "./stock.js";
 
@@ -16,6 +17,8 @@ import { stateBadge, stockBar } from "./stock.js";
 const PAGE_SIZE = 20;
 /** The node lists no more items of a filter. */
 const LISTED_MAX = 1000;
+/** The most units of an item that is low, unless the reader sets another number. */
+const LOW_DEFAULT = 5;
 /** A count of the catalogue that is older is shown with its age. */
 const COUNT_AGE_MS = 3000;
 
@@ -33,6 +36,8 @@ export class SaleView {
   #filter = "all";
   #offset = 0;
   #hasNext = false;
+  /** @type {Record<string, number> | undefined} The items of each filter. */
+  #matches;
   /** @type {Map<string, Pace>} The rows, in the order in which they are shown. */
   #paces = new Map();
   /** Counts changes of the selection, so that the response for an earlier one is ignored. */
@@ -46,6 +51,7 @@ export class SaleView {
     const select = (offset) => {
       [this.#offset, this.#hasNext] = [offset, false];
       this.#selection += 1;
+      this.#writeAddress();
       refresh();
     };
     for (const id of ["prefix", "sorting", "low"]) byId(id).oninput = () => select(0);
@@ -53,25 +59,50 @@ export class SaleView {
     byId("next").onclick = () => this.#hasNext && select(this.#offset + PAGE_SIZE);
   }
 
-  /** @param {string} subject The filter. */
-  open(subject) {
-    const filter = Object.hasOwn(FILTERS, subject) ? subject : "all";
-    if (filter !== this.#filter) [this.#filter, this.#offset] = [filter, 0];
+  /** @param {string} subject The filter. @param {import("./place.js").ViewOptions} options */
+  open(subject, { low, order, prefix = "", page }) {
+    this.#filter = Object.hasOwn(FILTERS, subject) ? subject : "all";
+    const offset = (Math.floor(Number(page)) - 1) * PAGE_SIZE;
+    this.#offset = offset > 0 && offset < LISTED_MAX ? offset : 0;
     this.#selection += 1;
-    byId("low-label").hidden = filter !== "low";
+    field("low").value = low ?? String(LOW_DEFAULT);
+    field("sorting").value = order === "name" ? "name" : "rate";
+    field("prefix").value = prefix;
+    byId("low-label").hidden = this.#filter !== "low";
+    this.#showLinks();
   }
 
   close() {
     this.#selection += 1;
   }
 
+  #writeAddress() {
+    const page = this.#offset ? String(this.#offset / PAGE_SIZE + 1) : "";
+    replaceAddress(address("sale", this.#filter, { ...saleOptions(), page }));
+    this.#showLinks();
+  }
+
+  /** Shows the filters. They and the view's tab keep what the reader has entered. */
+  #showLinks() {
+    const matches = this.#matches;
+    byId("to-sale").setAttribute("href", address("sale", "all", saleOptions()));
+    if (!matches) return;
+    show("filters", ...Object.entries(FILTERS).map(([filter, [label]]) => {
+      const found = matches[filter.replace("-", "_")] ?? 0;
+      const link = linkTo("sale", filter, `${label} `, saleOptions());
+      link.append(el(filter === "deficit" && found ? "b.alarm" : "b", count(found)));
+      link.id = `filter-${filter}`;
+      link.setAttribute("aria-current", String(filter === this.#filter));
+      return link;
+    }));
+  }
+
   /** @returns {Promise<ReadError | undefined>} */
   async poll() {
     const [selection, prefix] = [this.#selection, field("prefix").value.trim()];
-    const low = field("low").validity.valid && field("low").valueAsNumber || 5;
     /** @type {Catalog | ReadError} */
     const catalog = await read("v1/catalog", {
-      filter: this.#filter, order: field("sorting").value, low: String(low), prefix,
+      filter: this.#filter, order: field("sorting").value, low: String(lowThreshold()), prefix,
       limit: String(PAGE_SIZE), offset: String(this.#offset),
     });
     if (catalog instanceof ReadError) {
@@ -94,17 +125,14 @@ export class SaleView {
     const once = (name) => Math.max(0, totals[name] - (counted_twice?.[name] ?? 0));
     showTotals({ sold: once("sold"), held: once("held"), available: once("available") },
       once("sold_last_minute"));
-    show("filters", ...Object.entries(FILTERS).map(([filter, [label]]) => {
-      const found = matches[filter.replace("-", "_")] ?? 0;
-      const link = linkTo("sale", filter, `${label} `);
-      link.append(el(filter === "deficit" && found ? "b.alarm" : "b", count(found)));
-      link.id = `filter-${filter}`;
-      link.setAttribute("aria-current", String(filter === this.#filter));
-      return link;
-    }));
+    this.#matches = matches;
+    this.#showLinks();
     const found = matches[this.#filter.replace("-", "_")];
     const listed = Math.min(found, LISTED_MAX);
-    if (this.#offset >= listed) this.#offset = 0;
+    if (this.#offset && this.#offset >= listed) {
+      this.#offset = 0;
+      this.#writeAddress();
+    }
     const end = Math.min(this.#offset + PAGE_SIZE, listed);
     this.#hasNext = end < listed;
     byId("pager").hidden = found <= PAGE_SIZE;
@@ -136,6 +164,15 @@ export class SaleView {
     show("items", ...(items.length ? items.map((row, at) => itemRow(row, paces[at])) : [none]));
   }
 }
+
+const lowThreshold = () => field("low").validity.valid && field("low").valueAsNumber || LOW_DEFAULT;
+
+/** Returns the fields that differ from their defaults, for an address. */
+const saleOptions = () => ({
+  low: lowThreshold() === LOW_DEFAULT ? "" : String(lowThreshold()),
+  order: field("sorting").value === "name" ? "name" : "",
+  prefix: field("prefix").value.trim(),
+});
 
 /** @param {Listed} row @param {Pace} pace */
 function itemRow({ stock, sold_last_minute, sold_last_hour }, pace) {

@@ -1,6 +1,7 @@
 // The seat map: one canvas for each section, of which only the changed ones are drawn again.
 import { ReadError, itemPath, read } from "./api.js";
 import { byId, count, el, field, linkTo, show, verbatim } from "./dom.js";
+import { keepState, keptState } from "./place.js";
 
 /**
  * @typedef {{row?: string, numbers?: [number, number], step?: number,
@@ -197,17 +198,21 @@ export class SeatMap {
   #look = "";
   /** The item's revision at which the plans were read. */
   #planned = -1;
+  /** The seat whose holder is shown, if any. */
+  #asked = keptState().seat ?? "";
   #isClosed = false;
 
   /** @param {string} item */
   constructor(item) {
     this.item = item;
     byId("map").replaceChildren();
-    field("seat").value = "";
+    field("seat").value = this.#asked;
     show("holder");
     byId("by-seat").onsubmit = (event) => {
       event.preventDefault();
-      void this.#showHolder(field("seat").value.trim());
+      this.#asked = field("seat").value.trim();
+      keepState({ seat: this.#asked });
+      void this.#showHolder(this.#asked);
     };
   }
 
@@ -234,6 +239,7 @@ export class SeatMap {
     }
     this.#revision = map.revision;
     this.#draw();
+    if (this.#asked) await this.#showHolder(this.#asked);
     return undefined;
   }
 
@@ -263,7 +269,7 @@ export class SeatMap {
   async #showHolder(unit) {
     /** @type {{holds: import("./hold.js").Hold[]} | ReadError} */
     const page = await read("v1/holds", { item: this.item, unit });
-    if (this.#isClosed || unit !== field("seat").value.trim()) return;
+    if (this.#isClosed || unit !== this.#asked) return;
     const name = el("b", verbatim(unit));
     if (page instanceof ReadError) return show("holder", name, `: ${page.message}`);
     const [hold] = page.holds;

@@ -1,5 +1,5 @@
 // Shows an item's stock, in the catalogue and on the item's own page.
-import { badge, clock, count, el, linkTo, plural, showTiles, tile, verbatim } from "./dom.js";
+import { badge, clock, count, el, linkTo, plural, showTiles, tile } from "./dom.js";
 
 /**
  * @typedef {{item: string, state: string, paused_reason?: string, total: number, sold: number,
@@ -26,8 +26,13 @@ const SALE_STATES = {
   closed: ["plain", "Closed"],
 };
 
-/** Units in transit between buckets count as available. @param {Stock} stock */
-export const unitsLeft = (stock) => stock.available + stock.in_transit;
+/**
+ * Counts units in transit between buckets as available, unless a bundle's parts lack them.
+ * @param {Stock} stock
+ */
+export function unitsLeft({ state, available, in_transit, limited_by }) {
+  return limited_by || state === "sold-out" ? available : available + in_transit;
+}
 
 /**
  * Splits `short` into the units that the allowance permits, and the rest.
@@ -60,12 +65,15 @@ export const soldShare = ({ sold, total }) =>
 /**
  * @param {{sold: number, held: number, available: number}} units
  * @param {number | undefined} lastMinute A count, never a projection.
+ * @param {string} [item] Absent for the sums over all items.
  */
-export function showTotals({ sold, held, available }, lastMinute) {
+export function showTotals({ sold, held, available }, lastMinute, item) {
+  const label = "Held for buyers";
+  const heldLink = item ? linkTo("held", item, label) : linkTo("orders", "held", label);
   showTiles("totals",
     tile("dt.key.sold", "Sold", count(sold)),
     tile("dt", "Sold, last minute", lastMinute === undefined ? "–" : count(lastMinute)),
-    tile("dt.key.held", linkTo("orders", "held", "Held for buyers"), count(held)),
+    tile("dt.key.held", heldLink, count(held)),
     tile("dt.key.available", "Available", count(available)));
 }
 
@@ -81,7 +89,7 @@ export function stockBar(stock) {
     return part;
   });
   const cause = named_units ? "blocked" : on_hand === undefined ? "set aside" : "not on the shelf";
-  const reason = limited_by ? ["lack ", verbatim(limited_by)] : [cause];
+  const reason = limited_by ? ["lack ", linkTo("item", limited_by)] : [cause];
   const legend = units.map(([kind, value]) =>
     el(`span.key.${kind}`, el("b", count(value)), " ", ...(kind === "blocked" ? reason : [kind])));
   return [el("div.bar", ...parts), el("p.counts", ...legend, ...stockBadges(stock))];
@@ -113,8 +121,9 @@ export function outlook(stock, pace, separator = "") {
 /** @param {Stock} stock @param {Pace} pace */
 function outlookText(stock, pace) {
   const { state, paused_reason, held, mark, waiting } = stock;
-  if (paused_reason === "invariant") return "Its counters do not balance: run holdfast audit";
-  if (state === "paused") return "No new holds until it is resumed";
+  // A bundle also has these two states while one of its parts does.
+  if (paused_reason === "invariant") return "Counters do not balance: run holdfast audit";
+  if (state === "paused") return "No new holds until the pause ends";
   if (state === "sold-out" && waiting) return "Freed units go to the waiting list";
   if (state === "sold-out" && held) return `${plural(held, "held unit")} may come back`;
   if (state !== "on-sale") return "";

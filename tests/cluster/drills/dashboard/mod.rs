@@ -1,5 +1,10 @@
 //! The dashboard in a real Chromium, operated by keyboard alone.
 
+mod items;
+mod nodes;
+mod orders;
+mod place;
+
 use serde_json::{Value, json};
 
 use crate::access::{OPERATOR, call, id_of, run, secured, shop, token};
@@ -18,7 +23,7 @@ const HOLD_ROWS: &str = "return [...document.querySelectorAll('.hold tbody tr')]
 async fn check_view(browser: &Browser) {
     let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
     browser.devtools("Emulation.setDeviceMetricsOverride", phone).await;
-    let script = include_str!("dashboard_layout.js").replace("export ", "");
+    let script = include_str!("layout.js").replace("export ", "");
     for scheme in ["light", "dark"] {
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
         browser.devtools("Emulation.setEmulatedMedia", media).await;
@@ -43,6 +48,37 @@ pub(super) async fn finds(browser: &Browser, script: &str, expected: Value) {
         if found == expected { Ok(()) } else { Err(found.to_string()) }
     })
     .await;
+}
+
+/// Presses Enter on the first link or button that a selector finds, once that is shown.
+async fn follow(browser: &Browser, selector: &str) {
+    let focus = format!(
+        "const target = document.querySelector('{selector}');
+        target?.focus();
+        return document.activeElement === target"
+    );
+    finds(browser, &focus, json!(true)).await;
+    browser.press("\n").await;
+}
+
+/// Returns a script that reads these columns of a table. A missing column is empty.
+fn rows_of(table: &str, heads: &[&str]) -> String {
+    format!(
+        "return [...document.querySelectorAll('{table} tbody tr')].map((row) => {heads:?}
+            .map((head) => row.querySelector(`[data-head='${{head}}']`)?.innerText).join('|'))"
+    )
+}
+
+/// Places an order of one line for the buyer `ann`.
+async fn order(fleet: &Fleet, number: &str, item: &str, quantity: u64) -> Value {
+    let lines = json!([{"item": item, "quantity": quantity}]);
+    let body = json!({"buyer": "ann", "reference": number, "lines": lines});
+    sales::post(fleet, "/v1/orders", body).await
+}
+
+/// Places and confirms an order of one unit.
+async fn sell_order(fleet: &Fleet, number: &str, item: &str) -> Value {
+    sales::change(fleet, &order(fleet, number, item, 1).await, "confirm", json!({})).await
 }
 
 /// Replaces the text of a field, by keyboard.
@@ -388,7 +424,7 @@ async fn support_follows_an_order_through_its_edit_and_exchange() {
     browser.type_at("number", &format!("{MARKUP}\n")).await;
     let text = browser.sees("2 orders with this number, and 1 earlier version.").await;
     for expected in [
-        "Returned: the sale was undone.",
+        "Sold, then emptied: the buyer has no units left.",
         "In exchange for medium, passed on by ann",
         "Sold: the buyer has 2 of 3 units, all shipped.",
         "Replaces an order of 2 × medium",
@@ -425,21 +461,17 @@ async fn held_units_lead_to_their_orders_and_buyers() {
             sales::change(&fleet, &order, "confirm", json!({})).await;
         }
     }
-    let follow = async |link: &str| {
-        browser.run(&format!("document.querySelector('{link}').focus()")).await;
-        browser.press("\n").await;
-    };
 
     open(&browser, &fleet, "sale").await;
     browser.sees("Held for buyers").await;
-    follow("#totals a").await;
+    follow(&browser, "#totals a").await;
     let text = browser.sees("20 held orders on this page, the newest first.").await;
     assert!(text.contains("buyer-21") && !text.contains("buyer-7"), "{text}");
     check_view(&browser).await;
-    follow("#orders-pages a").await;
+    follow(&browser, "#orders-pages a").await;
     let text = browser.sees("1 older held order, the newest first.").await;
     assert!(text.contains("buyer-0") && text.contains("Newest"), "{text}");
-    follow("#order-states a:nth-child(3)").await;
+    follow(&browser, "#order-states a:nth-child(3)").await;
     assert!(browser.sees("1 sold order, the newest first.").await.contains("buyer-7"));
     browser.type_at("number", "none\n").await;
     assert!(!browser.sees("No order has this number").await.contains("buyer-7"));
@@ -468,11 +500,9 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
         "lines": [{"item": MARKUP, "quantity": 2}]});
     sales::change(&fleet, &orders[20], "change", change).await;
 
-    browser.type_at("ship-refresh", "\n").await;
     let text = browser.sees("20 orders to ship on this page.").await;
     assert_eq!(text.matches("To ship: 1 × medium\n").count(), 20, "{text}");
-    browser.run("document.querySelector('#ship-pages a').focus()").await;
-    browser.press("\n").await;
+    follow(&browser, "#ship-pages a").await;
     let text = browser.sees("1 further order to ship.").await;
     for expected in [
         "o20 · Sold, with 1 change: the buyer has 2 units and 1 line without shipping.",
@@ -489,7 +519,6 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     check_view(&browser).await;
 
     sales::change(&fleet, &orders[20], "ship", json!({"line_count": 3, "unit_count": 2})).await;
-    browser.type_at("ship-refresh", "\n").await;
     browser.sees("0 further orders to ship.").await;
     open(&browser, &fleet, "order/o20").await;
     let text = browser.sees("1 order with this number.").await;
@@ -507,7 +536,6 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     let marks = ["must wait", "Short: 1 × medium", "holdfast order ship"];
     assert_eq!(marks.map(|it| text.matches(it).count()), [2, 2, 18], "{text}");
     run(&fleet, "item delete medium --erase-sales --yes");
-    browser.type_at("ship-refresh", "\n").await;
     browser.sees("Paid, and deleted before it shipped: 1 × medium").await;
 }
 
@@ -530,7 +558,7 @@ async fn support_finds_an_order_of_nine_years_ago() {
 #[tokio::test]
 async fn forecast_needs_a_steady_minute() {
     let Some(browser) = Browser::start().await else { return };
-    let pace = include_str!("../../../src/server/http/dashboard/pace.js").replace("export ", "");
+    let pace = include_str!("../../../../src/server/http/dashboard/pace.js").replace("export ", "");
     for (seconds, sold, expected) in [
         (60, "10 * s", json!(70_000)),
         (59, "10 * s", json!(null)),

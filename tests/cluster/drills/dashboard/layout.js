@@ -1,4 +1,4 @@
-// Runs inside the dashboard for dashboard.rs.
+// Runs inside the dashboard for mod.rs.
 
 /** Returns the relative luminance of a computed colour. @param {string} colour */
 function luminance(colour) {
