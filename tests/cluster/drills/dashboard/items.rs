@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use super::{MARKUP, check_view, finds, follow, open, rows_of};
+use super::{MARKUP, check_view, finds, follow, open, rows_of, type_into};
 use crate::access::{call, run, secured, shop, token};
 use crate::harness::{Browser, Fleet, Plan};
 use crate::sales;
 
 /// Presses the pause button, and confirms.
 async fn switch(browser: &Browser) {
-    browser.type_at("switch", "\n\t\n").await;
+    type_into(browser, "#switch", "\n\t\n").await;
 }
 
 /// A region that had used up its quota read "Available 0", although it could borrow.
@@ -66,7 +66,7 @@ async fn bundle_names_its_paused_part() {
 
     run(&fleet, "item pause pass");
     browser.sees("Resume sale…").await;
-    browser.type_at("switch", "\n").await;
+    follow(&browser, "#switch").await;
     browser.sees("it cannot sell until all its parts can").await;
     browser.press("\t\n").await;
     browser.sees("Pause sale…").await;
@@ -88,14 +88,14 @@ async fn reader_learns_which_scope_a_pause_needs() {
     let owner = shop(&fleet, "own", 5).await;
     let reader = token(&fleet, Some("own"), &["read"]).await;
     open(&browser, &fleet, "item/ticket").await;
-    browser.type_at("token", &format!("{reader}\n")).await;
+    type_into(&browser, "#token", &format!("{reader}\n")).await;
     browser.sees("To pause the sale, you need a token with the scope configure.").await;
     check_view(&browser).await;
     call(&owner, "POST /v1/items/ticket/pause").gets(200, &fleet, 1).await;
     browser.sees("To resume the sale, you need").await;
 
-    browser.type_at("to-access", "\n").await;
-    browser.type_at("token", &format!("{owner}\n")).await;
+    follow(&browser, "#to-access").await;
+    type_into(&browser, "#token", &format!("{owner}\n")).await;
     browser.sees("5 available").await;
     open(&browser, &fleet, "item/ticket").await;
     assert!(!browser.sees("Resume sale…").await.contains("you need a token"));
@@ -116,7 +116,7 @@ async fn message_and_question_end_when_a_command_changes_the_item() {
     let text = browser.sees("Resume sale…").await;
     assert!(!text.contains("Resumed."), "{text}");
 
-    browser.type_at("switch", "\n").await;
+    follow(&browser, "#switch").await;
     browser.sees("Resume the sale of mug?").await;
     run(&fleet, "item resume mug");
     let text = browser.sees("Pause sale…").await;
@@ -132,7 +132,7 @@ async fn holder_of_a_seat_follows_the_sale_and_survives_a_reload() {
     call("", "PUT /v1/items/hall/sections/box").json(section).gets(201, &fleet, 1).await;
     let hold = sales::place(&fleet, "hall", json!({"units": ["box.2"], "buyer": "ann"})).await;
     open(&browser, &fleet, "item/hall").await;
-    browser.type_at("seat", "box.2\n").await;
+    type_into(&browser, "#seat", "box.2\n").await;
     browser.sees("box.2 is held for ann.").await;
     sales::change(&fleet, &hold, "confirm", json!({})).await;
     browser.sees("box.2 is sold to ann.").await;

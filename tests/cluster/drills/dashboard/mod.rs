@@ -50,15 +50,20 @@ pub(super) async fn finds(browser: &Browser, script: &str, expected: Value) {
     .await;
 }
 
-/// Presses Enter on the first link or button that a selector finds, once that is shown.
-async fn follow(browser: &Browser, selector: &str) {
+/// Types at the first element that a selector finds, once that is shown.
+async fn type_into(browser: &Browser, selector: &str, keys: &str) {
     let focus = format!(
         "const target = document.querySelector('{selector}');
         target?.focus();
         return document.activeElement === target"
     );
     finds(browser, &focus, json!(true)).await;
-    browser.press("\n").await;
+    browser.press(keys).await;
+}
+
+/// Presses Enter on a link or button.
+async fn follow(browser: &Browser, selector: &str) {
+    type_into(browser, selector, "\n").await;
 }
 
 /// Returns a script that reads these columns of a table. A missing column is empty.

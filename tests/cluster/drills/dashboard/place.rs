@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{finds, follow, open, order};
+use super::{finds, follow, open, order, type_into};
 use crate::catalog::import;
 use crate::harness::{Browser, Fleet, Plan};
 use crate::sales;
@@ -50,7 +50,7 @@ async fn catalogue_keeps_its_threshold_order_name_and_page() {
     fleet.put_units("other", 1).await;
     open(&browser, &fleet, "sale/low").await;
     browser.sees("Low 1\n").await;
-    browser.type_at("low", "12\tB\tsku").await;
+    type_into(&browser, "#low", "12\tB\tsku").await;
     browser.sees("1 to 20 of 45 items").await;
     follow(&browser, "#next").await;
     let second_page = "21 to 40 of 45 items";
@@ -89,7 +89,7 @@ async fn older_movements_and_a_search_by_key_survive_a_reload() {
     browser.sees("back to the item's creation").await;
 
     open(&browser, &fleet, "buyer").await;
-    browser.type_at("with-key", "\n\tk?1\tmug\n").await;
+    type_into(&browser, "#with-key", "\n\tk?1\tmug\n").await;
     browser.sees("This key made a hold.").await;
     go(&browser, "/refresh").await;
     browser.sees("This key made a hold.").await;
