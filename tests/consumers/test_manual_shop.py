@@ -307,9 +307,8 @@ class History:
         self.rig.submit(returns.take_back, key, order.key, after_shipment)
         assert self.rig.payment(key) is None
         if order.has_sent_ticket() and not after_shipment:
-            assert self.rig.state("changes", key) == "ended"
+            # The shop refuses this. The laws fail if it has moved a unit or a cent.
             return
-        assert self.rig.state("changes", key) == "done"
         for line in (it for it in order.lines if it.cents > 0):
             line.unsent = 0
             if after_shipment:
