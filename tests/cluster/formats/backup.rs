@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use super::{
     add_version_4_records, add_version_5_records, add_version_12_records, after_sale, ask,
-    cancellations, check_version_12_refusals, choices, formats, orders, pools, regions, rights,
-    sales, shop, spread, start_sample, verdicts,
+    cancellations, choices, formats, orders, pools, regions, rights, sales, shop, spread,
+    start_sample, tenants, verdicts,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -216,7 +216,10 @@ async fn is_restored(name: &str) {
         verdicts::check_retries(&fleet).await;
     }
     if version >= 12 {
-        check_version_12_refusals(&fleet, ROUNDS).await;
+        for round in 0..ROUNDS {
+            Box::pin(cancellations::check_refusals(&fleet, round)).await;
+            Box::pin(tenants::check_refusals(&fleet, round)).await;
+        }
     }
     exits(&fleet, "audit", 0);
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::shop::{count, note};
 use crate::changes::clerk::{Clerk, has, says, swap, units};
-use crate::harness::{Fleet, place_line};
+use crate::harness::{Answer, Fleet, place_line};
 use crate::sales::{change, sell};
 
 const ITEMS: [&str; 8] =
@@ -13,10 +13,6 @@ const ITEMS: [&str; 8] =
 
 fn names(round: u32) -> [String; 8] {
     ITEMS.map(|stem| format!("{stem}-{round}"))
-}
-
-fn greedy(jug: &str) -> Value {
-    swap("", &format!("{jug}=99"))
 }
 
 /// Writes the [`ITEMS`], each with `-{round}` appended.
@@ -50,8 +46,19 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
     change(fleet, &sell(fleet, teapot, one()).await, "ship", json!({"have_left": true})).await;
 
     fleet.put_units(jug, 9).await;
-    let order = shop.sell(jug, jug).await;
-    says(shop.act(&order, "change", "greedy", greedy(jug)).await, "409");
+    shop.sell(jug, jug).await;
+}
+
+async fn change_greedily(shop: Clerk<'_>, jug: &str) -> Answer {
+    let order = shop.read(&format!("/v1/orders?reference={jug}")).await["orders"][0].take();
+    shop.act(&order, "change", "greedy", swap("", &format!("{jug}=99"))).await
+}
+
+/// Writes the void of a change, which homes by item allow only on one shard.
+pub(super) async fn add_records_of_one_shard(fleet: &Fleet, round: u32) {
+    let shop = Clerk::of(fleet, "default");
+    let [.., jug] = &names(round);
+    has(&says(change_greedily(shop, jug).await, "409"), json!({"final": true}));
     // Only its void refuses that change from now on.
     shop.deliver(jug, 99).await;
 }
@@ -79,13 +86,11 @@ pub(super) async fn note_reads(fleet: &Fleet, rounds: u32) -> Map<String, Value>
     reads
 }
 
-/// Checks the records that only a refusal shows, from a page and from the log.
+/// Checks the records that only the refusal of a change or an exchange shows.
 pub(super) async fn check_refusals(fleet: &Fleet, round: u32) {
     let shop = Clerk::of(fleet, "default");
     let [.., rained, _, jug] = &names(round);
-    let order = shop.read(&format!("/v1/orders?reference={jug}")).await["orders"][0].take();
-    let repeat = shop.act(&order, "change", "greedy", greedy(jug)).await;
-    has(&says(repeat, "409"), json!({"final": true}));
+    says(change_greedily(shop, jug).await, "409 key-voided");
 
     let sale = shop.read(&format!("/v1/holds?item={rained}")).await["holds"][0].take();
     let returns = json!({"hold": sale["id"], "quantity": 1});

@@ -15,7 +15,7 @@ use crate::harness::{
 };
 
 /// The first version with carts, and a shop of each since version 10.
-const SAMPLES: [&str; 3] = ["v5-killed", "v10-killed", "v11-killed"];
+const SAMPLES: [&str; 4] = ["v5-killed", "v10-killed", "v11-killed", "v12-killed"];
 const TRANSFERS: &str = "/v1/items/shoe/transfers";
 
 #[tokio::test]
@@ -25,6 +25,32 @@ async fn killed_cluster_of_each_version_finishes_its_cart_and_its_transfer_in_th
     }
     for name in SAMPLES {
         goes_on(name).await;
+    }
+}
+
+/// A node that is alone hears of no member, so its next write keeps their evidence only if it has
+/// read the files. No call shows that evidence.
+#[tokio::test]
+async fn witness_keeps_the_evidence_of_a_sample_unless_its_files_are_damaged() {
+    for is_damaged in [false, true] {
+        let (dir, _) = kept("v12-killed");
+        let files = |id| ["a", "b"].map(|it| dir.path().join(format!("data/n{id}/evidence.{it}")));
+        let bytes = |id| files(id).map(|file| fs::metadata(file).map_or(0, |it| it.len()));
+        let shortest = |id| bytes(id).into_iter().min();
+        let mut fleet = Fleet::prepare(plan());
+        let id = fleet.ids().max_by_key(|id| shortest(*id)).expect("a node");
+        let before = shortest(id);
+        if is_damaged {
+            for (file, length) in files(id).into_iter().zip(bytes(id)) {
+                fs::write(file, vec![0; length as usize]).expect("written");
+            }
+        }
+        fleet.set_on(id, "node.data_dir", dir.path().join(format!("data/n{id}")).display());
+        fleet.start_node(id);
+        fleet.wait_up(id).await;
+        fleet.terminate(id);
+        fleet.wait_exit(id, SOON).await;
+        assert_eq!(shortest(id) < before, is_damaged, "{before:?}, and then {:?}", bytes(id));
     }
 }
 

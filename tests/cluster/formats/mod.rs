@@ -37,10 +37,24 @@ use serde_json::{Value, json};
 /// The newest schema version of this build.
 pub(crate) const NEWEST: u16 = 12;
 /// The newest version that has samples. A later one gets them before its release.
-const RELEASED: u16 = 11;
+const RELEASED: u16 = 12;
 /// The data directories of one shard.
-pub(crate) const SAMPLES: [&str; 13] =
-    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9", "v10", "v11"];
+pub(crate) const SAMPLES: [&str; 14] = [
+    "v1",
+    "v2",
+    "v3",
+    "v4",
+    "v5",
+    "v5-sales",
+    "v6",
+    "v6-growth",
+    "v7",
+    "v8",
+    "v9",
+    "v10",
+    "v11",
+    "v12",
+];
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -231,6 +245,7 @@ pub(crate) async fn make(name: &str) {
         Box::pin(pools::add_records(&fleet, round)).await;
         Box::pin(pools::add_delivery(&fleet, round)).await;
         Box::pin(add_version_12_records(&fleet, round)).await;
+        Box::pin(choices::add_records_of_one_shard(&fleet, round)).await;
         if round == 0 {
             purge_log(&fleet).await;
         }
@@ -274,7 +289,7 @@ async fn note_reads(fleet: &Fleet) -> serde_json::Map<String, Value> {
 async fn purge_log(fleet: &Fleet) {
     wait_for("a purged log", SOON, async || {
         let key = format!("more-{:x}", rand::random::<u32>());
-        ask(fleet, &place_path("ticket"), &key, &json!({"quantity": 1})).await;
+        ask(fleet, &place_path("ticket"), &key, &json!({"buyer": key, "quantity": 1})).await;
         checkpoint(fleet, 1).await;
         let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
         if purged > 0.0 { Ok(()) } else { Err("not yet".to_owned()) }
@@ -348,9 +363,9 @@ async fn add_version_12_records(fleet: &Fleet, round: u32) {
     Box::pin(tenants::add_records(fleet, round)).await;
 }
 
-/// Checks the records of version 12 that a sample's list of reads cannot show.
-pub(crate) async fn check_version_12_refusals(fleet: &Fleet, rounds: u32) {
-    for round in 0..rounds {
+/// Checks the records of version 12 that a directory's list of reads cannot show.
+pub(crate) async fn check_version_12_refusals(fleet: &Fleet) {
+    for round in 0..2 {
         Box::pin(choices::check_refusals(fleet, round)).await;
         Box::pin(cancellations::check_refusals(fleet, round)).await;
         Box::pin(tenants::check_refusals(fleet, round)).await;

@@ -63,7 +63,7 @@ pub(crate) async fn regroup_each_version(is_upgraded_first: bool) {
             verdicts::check_retries(&fleet).await;
         }
         if version_of(name) >= 12 {
-            super::check_version_12_refusals(&fleet, 2).await;
+            super::check_version_12_refusals(&fleet).await;
         }
         Box::pin(trades_as_a_shop(&fleet, &known["sold"])).await;
     }

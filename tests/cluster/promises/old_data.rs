@@ -66,7 +66,7 @@ async fn goes_on(name: &str, schema: u16) {
         verdicts::check_retries(&fleet).await;
     }
     if schema >= 12 {
-        check_version_12_refusals(&fleet, 2).await;
+        check_version_12_refusals(&fleet).await;
     }
     let stock = fleet.read(1, "/v1/stock?limit=1000").await.body;
     let items = stock["items"].as_array().expect("a list");
