@@ -50,7 +50,8 @@ async fn catalogue_keeps_its_threshold_order_name_and_page() {
     fleet.put_units("other", 1).await;
     open(&browser, &fleet, "sale/low").await;
     browser.sees("Low 1\n").await;
-    type_into(&browser, "#low", "12\tB\tsku").await;
+    // Tab selects the text of the field, so the keys replace it.
+    browser.type_at("low", "12\tB\tsku").await;
     browser.sees("1 to 20 of 45 items").await;
     follow(&browser, "#next").await;
     let second_page = "21 to 40 of 45 items";
