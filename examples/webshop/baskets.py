@@ -63,12 +63,18 @@ def check_items(client: Client, lines: Sequence[BasketLine]) -> None:
     """Raises `ValueError` for an unknown item or region, for which Holdfast may give no verdict."""
     for line in lines:
         for name in items_of(line):
-            item = client.get_item(name)
-            if item is None:
-                raise ValueError(f"Holdfast has no item {name!r}")
-            needs_region = "region" in line or len(item.regions) > 1
-            if needs_region and line.get("region", "default") not in item.regions:
-                raise ValueError(f"{name!r} needs a `region` from {sorted(item.regions)}")
+            _check_item(client, name, line.get("region"))
+
+
+def _check_item(client: Client, name: str, region: str | None, is_part: bool = False) -> None:
+    item = client.get_item(name)
+    if item is None:
+        raise ValueError(f"Holdfast has no item {name!r}")
+    needs_region = len(item.regions) > 1 or (region is not None and not is_part)
+    if needs_region and (region or "default") not in item.regions:
+        raise ValueError(f"{name!r} needs a `region` from {sorted(item.regions)}")
+    for part in item.includes or []:
+        _check_item(client, part["item"], region, is_part=True)
 
 
 def check_returns(returns: Sequence[BasketLine]) -> None:

@@ -35,8 +35,9 @@ def exchange_for_order(shop: Shop, purchase: StoredPurchase, hold: Hold) -> Sold
         order = shop.client.get_hold(hold.replaced_by)
         return Sold(order) if order else Pending("not-found", "the hold's order is unknown")
     units: Json = {"units": hold.units} if hold.units else {"quantity": hold.sold}
+    region = {"region": purchase.terms["region"]} if "region" in purchase.terms else {}
     result = shop.client.place_order(
-        [{"item": hold.item, **units}],
+        [{"item": hold.item, **units, **region}],
         key=exchange_key(purchase),
         buyer=hold.buyer or purchase.key,
         reference=hold.reference,

@@ -57,6 +57,8 @@ def is_at_rest(client: Client, items: Iterable[str]) -> bool:
 class Line:
     id: str
     item: str
+    # The number of the change that has added it.
+    change: int | None
     cents: int
     unsent: int
     sent: int = 0
@@ -84,6 +86,9 @@ class Order:
 
     def has_sent_ticket(self):
         return any(it.sent and it.item in NEVER_SHIP for it in self.lines)
+
+    def has_sent_part_beside(self, line):
+        return any(it.sent and it.item in PARTS and it.change == line.change for it in self.lines)
 
     def has(self, item):
         return any(item == it.item or item in PARTS.get(it.item, ()) for it in self.lines)
@@ -132,7 +137,9 @@ class History:
 
     def add_lines(self, order, lines, quoted):
         for line in (it for it in lines if not it.included):
-            order.lines.append(Line(line.id, line.item, quoted[line.item], line.quantity))
+            order.lines.append(
+                Line(line.id, line.item, line.change, quoted[line.item], line.quantity)
+            )
 
     def surplus_cents(self, order):
         """Returns the money that the provider has for an order now, less the order's worth."""
@@ -210,7 +217,7 @@ class History:
     def change(self, order, lines, returned=(), returned_cents=0):
         """Asks for a change, and pays its surcharge. Returns whether the change was made."""
         key, quoted = next(self.keys), self.prices_of(lines)
-        if self.deleted & quoted.keys():
+        if any(self.deleted & {item, *PARTS.get(item, ())} for item in quoted):
             with pytest.raises(ValueError, match="no item"):
                 changes.begin(self.rig.shop, key, order.key, returned, lines)
             return False
@@ -298,6 +305,9 @@ class History:
     def cancel_units(self):
         order, line = self.pick(lambda it: it.unsent and it.cents > 0)
         units = self.dice.randint(1, line.unsent)
+        if order.has_sent_part_beside(line):
+            assert not self.change(order, [], [self.some_of(line, units)], line.cents * units)
+            return
         self.take_back(order, line, units)
         line.unsent -= units
         self.maybe_settle()
@@ -306,7 +316,9 @@ class History:
         key = next(self.keys)
         self.rig.submit(returns.take_back, key, order.key, after_shipment)
         assert self.rig.payment(key) is None
-        if order.has_sent_ticket() and not after_shipment:
+        goods = (it for it in order.lines if it.unsent and it.cents > 0)
+        has_sent_part = order.has_sent_ticket() or any(map(order.has_sent_part_beside, goods))
+        if has_sent_part and not after_shipment:
             # The shop refuses this. The laws fail if it has moved a unit or a cent.
             return
         for line in (it for it in order.lines if it.cents > 0):

@@ -7,7 +7,7 @@ from holdfast import Done, Pending, Refused
 from shop_rig import failures_in
 from test_webshop import ONE_MUG, killed_at_each_step, shop
 from test_webshop_payments import ONE_CAP, offer_voucher
-from webshop import changes, prices, purchases, returns
+from webshop import changes, prices, purchases, returns, selling
 
 __all__ = ["killed_at_each_step", "shop"]
 
@@ -116,19 +116,30 @@ def test_surcharge_goes_back_if_the_cap_ships_while_the_buyer_pays(killed_at_eac
         assert (each.net_cents("ann", "swap"), sold(each)) == (5000, {"ticket": 1, "cap": 1})
 
 
-def test_ticket_is_refused_for_a_part_that_its_item_no_longer_includes(shop):
+@pytest.mark.parametrize("includes", [[{"item": "mug"}], []])
+def test_ticket_is_refused_for_a_part_that_its_item_no_longer_includes(shop, includes):
     buy_a_ticket(shop, "cap", 1500)
     assert shop.packed() == [("cap", 1)]
-    shop.client.put_item("ticket", {"includes": [{"item": "mug"}], "sold_keep_parts": True})
+    shop.client.put_item("ticket", {"includes": includes, "sold_keep_parts": True})
     assert isinstance(changes.begin(shop.shop, "back", "ann", returns=[ONE_TICKET]), Refused)
 
 
-def test_plain_ticket_comes_back_beside_a_shipped_bundle(shop):
+def test_goods_bundle_is_refused_for_a_part_that_has_shipped_alone(shop):
+    offer(shop, "set", 2000, includes=[{"item": "mug"}, {"item": "cap"}])
+    order = shop.buy("ann", set=1)
+    [cap] = [line for line in order.lines if line.item == "cap"]
+    assert isinstance(shop.client.ship(cap.id, shipped=1), Done)
+    assert "`cap` has shipped" in returns.take_back(shop.shop, "back", "ann").detail
+
+
+def test_only_the_staff_returns_a_plain_ticket_beside_a_shipped_bundle(shop):
     offer(shop, "ticket", 5000, ships=False)
     offer(shop, "set", 2000, includes=[{"item": "mug"}])
     shop.buy("ann", ticket=1, set=1)
     assert shop.packed() == [("set", 1), ("mug", 1)]
-    assert isinstance(returns.take_back(shop.shop, "back", "ann"), Done)
+    assert isinstance(returns.take_back(shop.shop, "back", "ann"), Refused)
+    by_the_staff = [ONE_TICKET | {"after_shipment": True}]
+    assert isinstance(changes.begin(shop.shop, "staff", "ann", returns=by_the_staff), Done)
     shop.settle()
     assert (shop.net_cents("ann"), sold(shop)) == (2000, {"set": 1, "mug": 1})
 
@@ -196,6 +207,41 @@ def test_added_line_without_its_region_takes_no_surcharge(shop, region):
     with pytest.raises(ValueError, match="region"):
         changes.begin(shop.shop, "more", "ann", added=[{"item": "vase"} | region])
     assert not shop.has_stored("more") and shop.payments() == {"ann": "paid"}
+
+
+def test_added_bundle_without_the_region_of_its_part_takes_no_surcharge(shop):
+    floors = {name: {"quota": 4, "floor": 4} for name in ("eu", "us")}
+    offer(shop, "lens", None, total=8, regions=floors)
+    offer(shop, "kit", 3000, includes=[{"item": "lens"}])
+    shop.buy("ann", mug=1)
+    with pytest.raises(ValueError, match="'lens' needs a `region`"):
+        changes.begin(shop.shop, "more", "ann", added=[{"item": "kit"}])
+    assert not shop.has_stored("more") and shop.packed() == [("mug", 1)]
+
+
+@pytest.mark.parametrize("added", ["cap", "set"])
+@pytest.mark.parametrize("while_she_pays", [False, True])
+def test_paused_item_or_part_keeps_no_surcharge_and_no_parcel(shop, added, while_she_pays):
+    """The paid change had no verdict, and its order was not packed until the pause ended."""
+    offer(shop, "set", 2000, includes=[{"item": "cap"}])
+    shop.buy("ann", mug=1)
+    if while_she_pays:
+        changes.begin(shop.shop, "more", "ann", added=[{"item": added}])
+        shop.provider.pay("more")
+    shop.client.pause_item("cap")
+    assert "paused" in changes.begin(shop.shop, "more", "ann", added=[{"item": added}]).detail
+    shop.settle()
+    assert (shop.net_cents("ann", "more"), shop.packed()) == (1200, [("mug", 1)])
+
+
+@pytest.mark.parametrize("other", ["eu", "default"])
+def test_single_hold_becomes_an_order_of_its_region(shop, other):
+    """The exchange named no region, so the shop kept the money and never packed the vase."""
+    offer(shop, "vase", 900, regions={other: {"quota": 5}, "us": {"quota": 4}})
+    selling.begin(shop.shop, "ann", {"item": "vase", "buyer": "ann", "region": "us"})
+    shop.pay("ann")
+    [line] = purchases.read_order(shop.shop, "ann").lines
+    assert (line.region, shop.packed()) == ("us", [("vase", 1)])
 
 
 @pytest.mark.parametrize(
