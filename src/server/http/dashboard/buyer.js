@@ -66,9 +66,10 @@ async function findHolds(subject, options, isWanted) {
   const whole = holds.filter(({ cart }) => !cart || !ids.has(cart));
   const none = isId ? "No hold has this id." : "No hold of this buyer is known, for any item. "
     + "Upper and lower case differ.";
+  const found = `${plural(whole.length, "order")} or ${whole.length === 1 ? "hold" : "holds"}`;
   const remark = cursor
     ? `This list is incomplete: it ends after ${plural(holds.length, "hold")}, by item name.`
-    : `${plural(whole.length, "hold")} over all items, the newest first.`;
+    : `${found} over all items, the newest first.`;
   return { holds: whole, remark: holds.length ? remark : `${none} ${FORGOTTEN}` };
 }
 
@@ -76,8 +77,10 @@ async function findHolds(subject, options, isWanted) {
 async function findByKey({ key = "", item = "", buyer = "", region = "" }) {
   if (!item && !buyer) return { holds: [], remark: "Enter the item, or the buyer of an order." };
   const scope = { item, buyer, region, order: item ? "" : "true" };
+  // A browser would resolve these two as folders. The node ignores quotes around a key.
+  const inPath = key === "." || key === ".." ? `"${key}"` : key;
   /** @type {{state: string, hold?: Hold} | ReadError} */
-  const receipt = await read(`v1/receipts/${encodeURIComponent(key)}`, scope);
+  const receipt = await read(`v1/receipts/${encodeURIComponent(inPath)}`, scope);
   if (receipt instanceof ReadError) return receipt;
   if (receipt.hold) return { holds: [receipt.hold], remark: "This key made a hold." };
   return { holds: [], remark: RECEIPTS[receipt.state] ?? "No hold is known for this key. A key is "

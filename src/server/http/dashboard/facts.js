@@ -70,8 +70,8 @@ function rulesCard({ on_request, on_hand, shipped }, definition) {
   const notes = Object.entries(metadata).map(([name, value]) =>
     /** @type {[string, Node]} */ ([name, verbatim(value)]));
   return card("Rules", factList([
-    ["A hold lasts", duration(hold.ttl_ms)],
-    ["Extensions", count(hold.max_extends)],
+    ["A single hold lasts", duration(hold.ttl_ms)],
+    ["Its extensions", count(hold.max_extends)],
     ["Limit for each buyer", limit_per_buyer ? plural(limit_per_buyer, "unit") : "none"],
     ["The limit counts", !!limit_per_buyer && !!definition.limit_per_region && "in each region"],
     ["A sale counts for", !!period_ms && duration(period_ms)],

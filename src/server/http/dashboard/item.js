@@ -94,7 +94,8 @@ export class ItemView {
     if (this.#isClosed) return undefined;
     const { sold, held } = stock;
     this.#pace.add({ at: Date.now(), sold, held });
-    const next = outlook(stock, this.#pace, " · ") ?? "";
+    const hasClosedPart = delayingParts.some(({ state }) => state === "closed");
+    const next = hasClosedPart ? "" : outlook(stock, this.#pace, " · ") ?? "";
     show("item-state", stateBadge(stock), el("span.quiet", soldShare(stock), next));
     show("item-bar", ...stockBar(stock));
     show("delays", ...delayingParts.map(delayNotice));

@@ -110,7 +110,8 @@ function verdictOf(failure) {
     return { tone: "warn", headline: "This cluster needs a token.", detail: "" };
   }
   if (isLockedOut) return { tone: "bad", headline: "Access was refused.", detail: message };
-  const hint = status === 0 ? " The other nodes may still be selling." : "";
+  const isAlone = clusterWatch.cluster?.nodes.length === 1;
+  const hint = status === 0 && !isAlone ? " The other nodes may still be selling." : "";
   const headline = "The figures are not live.";
   const detail = failureText(failure, clusterWatch.cluster) + hint;
   return { tone: "bad", interruption: "uncertain", headline, detail };

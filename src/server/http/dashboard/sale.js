@@ -55,6 +55,7 @@ export class SaleView {
       refresh();
     };
     for (const id of ["prefix", "sorting", "low"]) byId(id).oninput = () => select(0);
+    byId("low").onchange = () => (field("low").value = String(lowThreshold()));
     byId("previous").onclick = () => this.#offset && select(this.#offset - PAGE_SIZE);
     byId("next").onclick = () => this.#hasNext && select(this.#offset + PAGE_SIZE);
   }
@@ -106,11 +107,14 @@ export class SaleView {
       limit: String(PAGE_SIZE), offset: String(this.#offset),
     });
     if (catalog instanceof ReadError) {
-      if (catalog.status !== 400 || !prefix) return catalog;
-      show("items", el("li.empty", catalog.message));
-    } else if (selection === this.#selection) {
+      const isBadPrefix = catalog.status === 400 && prefix;
+      // The old rows would pass for those of the new filter.
+      if (isBadPrefix || this.#shown !== selection) show("items", el("li.empty", catalog.message));
+      return isBadPrefix ? undefined : catalog;
+    }
+    if (selection === this.#selection) {
       this.#showFigures(catalog);
-      this.#showRows(catalog, prefix);
+      this.#showRows(catalog);
       this.#shown = selection;
     }
     return undefined;
@@ -143,8 +147,8 @@ export class SaleView {
     byId("next").setAttribute("aria-disabled", String(!this.#hasNext));
   }
 
-  /** @param {Catalog} catalog @param {string} prefix */
-  #showRows({ items, totals }, prefix) {
+  /** @param {Catalog} catalog */
+  #showRows({ items, totals, matches }) {
     // A row must not move away from under the focus or from under a click.
     if (this.#shown === this.#selection && byId("items").querySelector("a:hover, a:focus")) {
       const before = [...this.#paces.keys()];
@@ -159,7 +163,7 @@ export class SaleView {
     });
     this.#paces = new Map(items.map(({ stock }, at) => [stock.item, paces[at]]));
     const none = totals.items.all
-      ? el("li.empty", FILTERS[prefix ? "all" : this.#filter][1])
+      ? el("li.empty", FILTERS[matches.all ? this.#filter : "all"][1])
       : el("li.empty", "No items yet. Try ", el("code", "holdfast item create ticket --total 100"));
     show("items", ...(items.length ? items.map((row, at) => itemRow(row, paces[at])) : [none]));
   }

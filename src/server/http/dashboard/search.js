@@ -2,6 +2,7 @@
 import { ReadError, callsSent, read } from "./api.js";
 import { byId, clock, el, field, show } from "./dom.js";
 import { holdCard, withItsLines } from "./hold.js";
+import { keptState } from "./place.js";
 
 /**
  * @typedef {import("./hold.js").Hold} Hold
@@ -71,14 +72,21 @@ export class SearchView {
       event.preventDefault();
       const before = location.hash;
       location.hash = wanted();
-      if (location.hash === before) this.open(this.#subject, this.#options);
+      if (location.hash === before) this.#begin();
     };
   }
 
   /** @param {string} subject @param {import("./place.js").ViewOptions} options */
   open(subject, options) {
+    // After Back, newer orders would have pushed the reader's card to another page.
+    const isResumed = this.standsStill && this.#readAt && subject === this.#subject
+      && keptState().scroll;
     this.#subject = subject;
     this.#options = options;
+    if (!isResumed) this.#begin();
+  }
+
+  #begin() {
     this.#readAt = undefined;
     show(`${this.view}-finding`, "Searching…");
     show(`${this.view}-found`);

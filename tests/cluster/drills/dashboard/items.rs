@@ -81,6 +81,24 @@ async fn bundle_names_its_paused_part() {
     assert!(!browser.sees("Each unit includes").await.contains("cannot sell"));
 }
 
+/// The page promised that held units may come back, and did not name the cause.
+#[tokio::test]
+async fn bundle_names_its_closed_part() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let Some(browser) = Browser::start().await else { return };
+    for line in [
+        "item create day --total 20",
+        "item create pass --total 50 --includes day",
+        "order place --buyer ann --line pass=2",
+        "item close day --yes",
+    ] {
+        run(&fleet, line);
+    }
+    open(&browser, &fleet, "item/pass").await;
+    let text = browser.sees("This bundle cannot sell while its part day is closed.").await;
+    assert!(!text.contains("may come back"), "{text}");
+}
+
 #[tokio::test]
 async fn reader_learns_which_scope_a_pause_needs() {
     let fleet = secured(Plan::new(1, 1)).await;

@@ -365,7 +365,7 @@ async fn check_buyer(browser: &Browser, fleet: &Fleet) {
             .await;
     }
     browser.press("\t\t\n").await;
-    let text = browser.sees("2 holds over all items").await;
+    let text = browser.sees("2 orders or holds over all items").await;
     assert!(text.contains("Sold: the buyer has 5 of 6 units, 3 shipped."), "{text}");
     let expected =
         ["hall|<i>.A.6|sold|1|1|0|0", "sku-0001||sold|5|4|3|1", &format!("{MARKUP}|sold|3|3|0|0")];
@@ -445,7 +445,7 @@ async fn support_follows_an_order_through_its_edit_and_exchange() {
         (format!("order/{line}"), "A line of this order has this id."),
         ("order/none".to_owned(), "No order has this number"),
         (format!("buyer/{line}"), "line of the order hld_"),
-        ("buyer/ann".to_owned(), "2 holds over all items"),
+        ("buyer/ann".to_owned(), "2 orders or holds over all items"),
     ] {
         open(&browser, &fleet, &address).await;
         browser.sees(expected).await;
@@ -550,9 +550,11 @@ async fn support_finds_an_order_of_nine_years_ago() {
     let Some(browser) = Browser::start().await else { return };
     let id = shop.orders[0]["id"].as_str().expect("an id");
     let sold = "Sold: the buyer has 2 units, all shipped.";
-    for (address, expected) in
-        [("order/o0", sold), ("buyer/ann", "1 hold over all items"), (&format!("order/{id}"), sold)]
-    {
+    for (address, expected) in [
+        ("order/o0", sold),
+        ("buyer/ann", "1 order or hold over all items"),
+        (&format!("order/{id}"), sold),
+    ] {
         open(&browser, &shop.fleet, address).await;
         browser.sees(expected).await;
         check_view(&browser).await;

@@ -118,7 +118,7 @@ async fn searches_follow_their_order_and_repeat_after_a_failure() {
     sales::change(&fleet, &held, "confirm", json!({})).await;
     browser.sees("o1 · Sold").await;
     open(&browser, &fleet, "buyer/ann").await;
-    browser.sees("1 hold over all items").await;
+    browser.sees("1 order or hold over all items").await;
     sales::change(&fleet, &held, "return", json!({})).await;
     browser.sees("o1 · Returned").await;
 

@@ -33,12 +33,13 @@ async fn list_of_orders_keeps_its_place_across_back_and_reload() {
     follow(&browser, link).await;
     browser.sees("1 order with this number.").await;
 
-    // A newer order moves every card down.
+    // Back shows the list as it was. After a reload, the newer order moves every card down.
     order(&fleet, "newer", "mug", 1).await;
     go(&browser, "/back").await;
-    browser.sees("16 held orders").await;
+    browser.sees("15 held orders").await;
     finds(&browser, TOP_OF_CARD, json!(0)).await;
     go(&browser, "/refresh").await;
+    browser.sees("16 held orders").await;
     finds(&browser, TOP_OF_CARD, json!(0)).await;
 }
 
@@ -94,4 +95,8 @@ async fn older_movements_and_a_search_by_key_survive_a_reload() {
     browser.sees("This key made a hold.").await;
     go(&browser, "/refresh").await;
     browser.sees("This key made a hold.").await;
+
+    fleet.place(1, "mug", "..", &json!({"quantity": 1, "reference": "dotted"})).await;
+    open(&browser, &fleet, "buyer/?key=..&item=mug").await;
+    browser.sees("dotted").await;
 }
