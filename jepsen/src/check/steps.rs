@@ -224,7 +224,12 @@ impl<'a> FinalState<'a> {
             return true;
         }
         match op.f() {
-            Action::Place => self.known && !self.by_key.contains_key(key),
+            Action::Place => {
+                // The hold's own attempt need not be in `done`: a node may have repeated it at a
+                // new leader, and answered with the replay.
+                let is_late = self.observed.get(key).is_some_and(|seen| *seen < op.invoke.time);
+                is_late || (self.known && !self.by_key.contains_key(key))
+            }
             // A key with a hold was never voided. Any other key may have been, by this attempt.
             Action::Void => self.by_key.contains_key(key),
             Action::Confirm => self.known && !ends_as(&[HoldState::Sold, HoldState::Returned]),

@@ -249,6 +249,29 @@ fn repeated_creation_needs_no_entry_of_its_own() {
     }
 }
 
+/// A node repeats a forwarded placement at a new leader, so the first attempt can be answered as a
+/// replay. The search took a later, unanswered attempt for the origin of the hold.
+#[test]
+fn unanswered_repeat_did_not_place_a_hold_that_was_seen_before_it() {
+    let mut history = world::history(7, OPERATIONS);
+    let is_grant = |event: &&mut Event| {
+        event.f == Action::Place && event.kind == Kind::Ok && event.value.replayed != Some(true)
+    };
+    let mut repeats = Vec::new();
+    for grant in history.events.iter_mut().filter(is_grant) {
+        let Value { item, key, buyer, quantity, workload, .. } = grant.value.clone();
+        repeats.push(Value { item, key, buyer, quantity, workload, ..Value::default() });
+        grant.value.replayed = Some(true);
+    }
+    assert!(!repeats.is_empty());
+    for repeat in repeats {
+        verbs::push(&mut history, Action::Place, Kind::Info, repeat);
+    }
+    let outcome = &check::judge(&history).properties[&Property::Linearizable];
+    assert!(outcome.checked > 0);
+    assert_eq!(outcome.violations, 0, "{:?}", outcome.examples);
+}
+
 #[test]
 fn history_survives_its_file() {
     let history = world::history(7, OPERATIONS);
